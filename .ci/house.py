@@ -53,36 +53,36 @@ IN_PLACE_METHODS = {"append", "clear", "extend", "insert", "pop", "popitem", "re
 PLAN_NAME = re.compile(r"(^|[._])(plan|located)$")
 # A verdict is a decision's, a copy of another, or missing. Only a checker's own, which is called `verdict`, may be set freely.
 DECIDED = re.compile(r".*(\.valid|\['valid'\])|None")
-CHECKER_VERDICT_EDITOR = "harness/core/checker_rulings.py"
+CHECKER_VERDICT_EDITOR = "harness/core/verdicts/checker_rulings.py"
 # What is known about one system belongs in its folder in targets/. These may name systems, since they must work without a target.
 SYSTEM_NAMERS = (
     # The observers and backups of an application's stores
-    "harness/recording/",
-    "harness/scenarios/",
+    "harness/apps/recording/",
+    "harness/apps/scenarios/",
     # Tables of well-known products, and heuristics for any container
-    "harness/clusters/application_map.py",
+    "harness/clusters/survey/application_map.py",
     "harness/clusters/attached/data_folders.py",
     "harness/clusters/attached/restart_risks.py",
-    "harness/clusters/docker/copies/data_services.py",
-    "harness/clusters/docker/copies/outside_hosts.py",
-    "harness/clusters/docker/copies/user_commands.py",
-    "harness/clusters/known_stores.py",
-    "harness/clusters/known_tools.py",
+    "harness/clusters/docker/copies/project/data_services.py",
+    "harness/clusters/docker/copies/isolation/outside_hosts.py",
+    "harness/clusters/docker/copies/isolation/user_commands.py",
+    "harness/clusters/survey/known_stores.py",
+    "harness/clusters/survey/known_tools.py",
     "harness/clusters/kubernetes/add_ons.py",
     "harness/clusters/kubernetes/faults/restarts.py",
-    "harness/clusters/services.py",
+    "harness/clusters/survey/services.py",
     "harness/core/util/proxies.py",
     # The syntax of passwords and URLs
     "harness/cli/commands/url_commands.py",
     "harness/cli/run_modes.py",
-    "harness/core/masking.py",
-    "harness/core/password_syntax.py",
-    "harness/core/url_dialects.py",
-    "harness/core/urls.py",
+    "harness/core/secrets/masking.py",
+    "harness/core/secrets/password_syntax.py",
+    "harness/core/settings/url_dialects.py",
+    "harness/core/settings/urls.py",
     # Client libraries, and Maelstrom's workload `kafka`
     "harness/cli/commands/maelstrom_command.py",
-    "harness/clusters/docker/images.py",
-    "harness/core/registry.py",
+    "harness/clusters/docker/engine/images.py",
+    "harness/core/settings/registry.py",
     "harness/report/maelstrom_terms.py",
     "harness/run/preparation/own_clients.py",
 )
@@ -141,7 +141,7 @@ def find_verdict_edits(where: Path, nodes: list[ast.stmt]) -> list[str]:
     values = [value for outer in nodes for node in ast.walk(outer) for value in _list_assigned_verdicts(node)]
     lines = {value.lineno for value in values if isinstance(value, ast.IfExp | ast.BoolOp) or not DECIDED.fullmatch(ast.unparse(value))}
     return [
-        f"{where}:{line}: do not set a verdict; return a ruling, and let `decide` give it (harness/core/rulings.py)"
+        f"{where}:{line}: do not set a verdict; return a ruling, and let `decide` give it (harness/core/verdicts/rulings.py)"
         for line in sorted(lines)
     ]
 

@@ -22,7 +22,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from testkit import bare_machine
 from testkit.harness.doc_steps import COMPOSE_UP, Step, build_script, find_failed_steps, isolate_steps, iter_steps
 from testkit.harness.docker_clusters import docker_unavailable_reason

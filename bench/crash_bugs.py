@@ -26,7 +26,7 @@ from validation import TOP, Validation, read_int_option, run_splitbrain, select_
 
 sys.path.insert(0, str(TOP))
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.power import Power
 from testkit.crash_stores import CORRECT, PLANTED, locate_store
 from testkit.nemeses.crash_model import check_state, write_randomly

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from sweep_systems import install, start_as_usual
 from validation import TOP, Validation, run_splitbrain, select_cases
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb import topology as mariadb_topology
 from splitbrain.targets.mysql import Mysql

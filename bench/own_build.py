@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.nats import Nats
 from splitbrain.targets.postgres import Postgres

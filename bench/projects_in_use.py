@@ -21,12 +21,12 @@ import msgspec
 from evidence_blocks import Row, format_source, read_rows
 from validation import Validation, select_cases
 
-from splitbrain.harness.clusters.docker.copies.binds import list_binds
-from splitbrain.harness.clusters.docker.copies.host_files import MAX_BYTES
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
-from splitbrain.harness.clusters.docker.model import Model
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies.isolation.binds import list_binds
+from splitbrain.harness.clusters.docker.copies.isolation.host_files import MAX_BYTES
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.copies import CopySource
 

@@ -31,7 +31,7 @@ from evidence_blocks import Row
 from real_cases import ATTACHED_MONGODB, BUGS, CASES, HUNT
 from untuned import RUN_TIMEOUT_S, Series, build_parser, classify_verdict, describe_cost, describe_error, select_names
 
-from splitbrain.harness.clusters.recipes import cache_root
+from splitbrain.harness.clusters.install.recipes import cache_root
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s
 from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.search.corpus import Corpus

@@ -31,7 +31,7 @@ from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.cli.commands.show_command import load_or_check_results
 from splitbrain.harness.cli.stored_verdict import format_results
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.summary import choose_headline_anomaly
 

@@ -25,7 +25,7 @@ from validation import TOP, Validation, read_int_option, select_cases
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.plan import Plan
 

@@ -20,6 +20,7 @@ from typing import Any
 
 import uvloop
 
+from splitbrain.harness.core.decisions.readiness import await_ready, retry_hook
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.exits import UnexpectedExit
@@ -27,7 +28,6 @@ from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults, 
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import await_ready, retry_hook
 from splitbrain.harness.run.orchestrator import _Orchestrator
 from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan

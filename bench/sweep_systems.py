@@ -14,13 +14,13 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.clusters.node_versions import site_for_version
-from splitbrain.harness.clusters.recipes import cache_root
+from splitbrain.harness.clusters.install.node_versions import site_for_version
+from splitbrain.harness.clusters.install.recipes import cache_root
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.targets.database import Database
 
 DEBIAN_13 = "debian:trixie-slim"

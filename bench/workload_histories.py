@@ -37,7 +37,7 @@ from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.core.generators.simulate import quick, simulate
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.capabilities import client_of
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Progress
+from splitbrain.harness.core.records.conditions import DeclaredConditions, Progress
 from splitbrain.harness.run.load.pacing import pace_load
 from splitbrain.harness.run.workers.client_worker import BUILTIN_CLIENT_PREFIX, ClientWorker
 from splitbrain.harness.store.journal import Journal

@@ -17,7 +17,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.util.formatting import format_count, shorten
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE, AssertionRecord, explain_unreadable, find_unmet_goals
 

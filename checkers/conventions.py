@@ -19,7 +19,7 @@ from splitbrain.harness.check.interface.protocol import Otherwise
 from splitbrain.harness.check.safeguards.assumptions import format_option
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.codes import number_codes
 from splitbrain.harness.history.arrays.columns import NULL, TYPES
 from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns

@@ -39,18 +39,18 @@ from splitbrain.harness.check.timeline.recycled_logs import describe_held_logs
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.events.base import Damaged
 from splitbrain.harness.core.events.cluster import Backends, ClusterDescribed, LeftOut, Nodes, NodesApart, UntestedApplication
 from splitbrain.harness.core.events.codec import KINDS
 from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, Places
 from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.events.run import PhaseBegan, RunLost
+from splitbrain.harness.core.nemesis.schedule import EPISODE_FACTS
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
-from splitbrain.harness.core.protocols.schedule import EPISODE_FACTS
+from splitbrain.harness.core.records.conditions import DeclaredConditions
 from splitbrain.harness.core.util.formatting import format_name_list, format_times
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load", "directed"})

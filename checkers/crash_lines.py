@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from splitbrain.checkers.crash_signs import Death, match_sign
 from splitbrain.checkers.log_records import ECHO, ERROR, FATAL, INFO, MAX_LINE_CHARS, LogRecord, parse_record
-from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.util.formatting import shorten
 
 MAX_TRACE_LINES = 200  # that are searched for the place in the source

@@ -15,7 +15,7 @@ from splitbrain.harness.check.timeline.intervals import (
     get_affected_nodes,
     get_struck_nodes,
 )
-from splitbrain.harness.core.behind import list_application_nodes
+from splitbrain.harness.core.decisions.behind import list_application_nodes
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.events.load import DatabaseProbed

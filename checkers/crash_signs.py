@@ -13,7 +13,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from splitbrain.checkers.log_records import ECHO, FATAL, MAX_LINE_CHARS, LogRecord, parse_record
-from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.store.logs import PlacedLine
 
 BATCH_LINES, FOLLOWING_LINES = 256, 12

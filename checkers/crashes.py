@@ -17,7 +17,7 @@ from splitbrain.checkers.process_ends import BURST_NS, MAX_AGE_NS, RECENT_NS, Pr
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.cluster import NodeChanged
 from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, NodeExit
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import PlacedLine
 

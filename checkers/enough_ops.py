@@ -18,9 +18,9 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, get_struc
 from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.records.conditions import DeclaredConditions
 from splitbrain.harness.core.util.formatting import shorten
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import INFO, Op
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load", "directed"})

@@ -17,7 +17,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.load import ClientsConfigured, FixedLoad, LeaderReads, Via
 from splitbrain.harness.core.events.recovery import Retired
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
+from splitbrain.harness.core.records.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
 

@@ -12,10 +12,10 @@ from typing import ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.inquiries import AnsweredFault, list_missed_takeovers
-from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.util.log_tail import MAX_LENGTH
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 UNDECIDED = "failover-undecided"

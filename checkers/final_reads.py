@@ -12,7 +12,7 @@ from typing import Protocol, TypeVar
 from splitbrain.checkers.models import load_model_table
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.rules.unsettled_file import PRINTED_HINT
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.history.history import History
 
 PAUSE_NS = 5_000_000_000  # Maelstrom waits 10 s before its final reads

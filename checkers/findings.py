@@ -14,7 +14,7 @@ from typing import Any
 
 from splitbrain.checkers.final_reads import is_eventual
 from splitbrain.checkers.models import load_model_table, model_named, ruled_out, weakest
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 
 class Gap(NamedTuple):

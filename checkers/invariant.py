@@ -24,7 +24,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers.acts import Act, list_acts
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
 

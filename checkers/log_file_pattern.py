@@ -16,8 +16,8 @@ from typing import ClassVar
 from splitbrain.checkers.findings import Findings
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 MATCH = "log-pattern"

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.colours import strip_colours
 
 MAX_LINE_CHARS = 1000  # that are searched and quoted
 FATAL, ERROR, INFO = "fatal", "error", "info"

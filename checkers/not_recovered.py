@@ -19,6 +19,7 @@ from splitbrain.checkers.crash_rulings import FINDINGS
 from splitbrain.checkers.crashes import CrashEvidence
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_struck_nodes
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.events import recovery
 from splitbrain.harness.core.events.cluster import ClusterDescribed
@@ -26,11 +27,10 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import MayExit, StartFailed
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
-from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
-from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.settings.urls import URL_CLUSTER
 from splitbrain.harness.core.util.log_tail import LAST_LINE_MARKER
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load"})  # a directed run makes no faults to recover from

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 
 MAX_BUDGET = 10**15  # compiled code counts in 64 bits
 BUDGET_OPTION = Option(2_000_000, "maximum number of configurations in the search for one key", bounds=(0, MAX_BUDGET))

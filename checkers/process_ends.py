@@ -9,12 +9,12 @@ from itertools import islice
 from typing import NamedTuple
 
 from splitbrain.checkers.crash_signs import Death, Sign, find_signs
-from splitbrain.harness.core.behind import list_application_nodes
-from splitbrain.harness.core.crash_codes import ABORT_CODES, SIGKILL_CODES, TRAP_CODES
+from splitbrain.harness.core.decisions.behind import list_application_nodes
 from splitbrain.harness.core.events.cluster import Nodes, NodesApart
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import ExitByOthers, NodeExit, UnexpectedExit
 from splitbrain.harness.core.events.run import PhaseBegan, Started
+from splitbrain.harness.core.verdicts.crash_codes import ABORT_CODES, SIGKILL_CODES, TRAP_CODES
 from splitbrain.harness.store.logs import DAY_NS, ServiceLines
 
 CRASH = "unexpected-exit"

@@ -19,7 +19,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.events.cluster import Backends
 from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
+from splitbrain.harness.core.records.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
 from splitbrain.harness.history.history import History
 
 PRIMARY_DETECTION_DELAY_S = 2.5  # a new primary is seen this late if another node does not answer

@@ -16,7 +16,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.replicas import ConvergenceResult, IdenticalReplicasPromised, ReplicasCompared, ReplicasRemainApart
 from splitbrain.harness.core.events.run import Interrupted
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load"})

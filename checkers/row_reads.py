@@ -13,8 +13,8 @@ import msgspec
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.missed_writes import Miss, find_misses
 from splitbrain.harness.core.events.load import SideReadersBegan
-from splitbrain.harness.core.row_events import ROW_READS
-from splitbrain.harness.core.verdict import Anomaly, Reason, Staleness, Verdict
+from splitbrain.harness.core.records.row_events import ROW_READS
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Staleness, Verdict
 from splitbrain.harness.history.history import History
 
 STALE = "stale-read"

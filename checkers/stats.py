@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
 from splitbrain.harness.history.arrays.txn_columns import TxnColumns

@@ -20,7 +20,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.status import Rule, StatusRules
 from splitbrain.harness.core.protocols.status import BOOT, GROUP, StatusSample, explain_wrong_type
 from splitbrain.harness.core.util.formatting import format_count, shorten
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 RUNS = frozenset({STATUS_RUN})

@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 DAMAGED, UNREADABLE = "damaged-value", "unreadable-store"

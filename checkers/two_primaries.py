@@ -10,7 +10,7 @@ from typing import ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.primaries import PrimariesRemain
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 TWO_PRIMARIES = "two-primaries"

@@ -18,13 +18,13 @@ from splitbrain.checkers.crashes import Crash, CrashEvidence
 from splitbrain.checkers.process_ends import CRASH, ProcessEnd
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
-from splitbrain.harness.core.checker_rulings import OCCURRENCES
+from splitbrain.harness.core.decisions.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import format_name_list, shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.checker_rulings import OCCURRENCES
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import SERVICE_LOG
 

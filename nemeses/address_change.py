@@ -16,10 +16,10 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import Outcome, View
 from splitbrain.harness.core.protocols.addresses import ADDRESS_EFFECT, MOVING_ADDRESSES, ONLY_IN_COPY
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
-from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
 from splitbrain.nemeses.stop import Stop
 
 

@@ -19,12 +19,12 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, is_client_group
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Interruption
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.conditions import FaultCondition, Interruption
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.shared.link_quality import PAIRS
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.partition_shapes import one_way

@@ -19,12 +19,12 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import ClockChange, FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.conditions import FaultCondition, Progress
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.server_clock import Lead, has_ignored_bump, measure_lead
 

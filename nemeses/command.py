@@ -22,18 +22,18 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
-from splitbrain.harness.clusters.commands import run_cancellable
-from splitbrain.harness.clusters.docker.copies.command_gate import run_user_command
+from splitbrain.harness.clusters.docker.copies.isolation.command_gate import run_user_command
+from splitbrain.harness.clusters.install.commands import run_cancellable
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_output
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import choose_basis
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.secrets.masking import mask_output
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.nemeses.shared.node_by_node import PROMISED

@@ -16,13 +16,13 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, MAX_GRACE_S, ONLY_ON_COPY
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.reboot import MAX_BOOT_S, MAX_MANUAL_START_S, Reboot
 

@@ -22,13 +22,13 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, CallPattern, Hit, Point, describe_call
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.nemeses.shared.outcomes import proved, undone
 

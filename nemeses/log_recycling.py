@@ -19,12 +19,12 @@ import msgspec
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING, OUTCOMES_FIELD, Recycling
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 

@@ -14,11 +14,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.conditions import FaultCondition, Progress
 from splitbrain.nemeses.shared.link_quality import CHANCE_OPTIONS, LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 

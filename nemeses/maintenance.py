@@ -18,17 +18,17 @@ from functools import partial
 from random import Random
 from typing import Any, ClassVar, cast
 
+from splitbrain.harness.core.decisions.node_roles import list_data_nodes
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.node_roles import list_data_nodes
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.user_code import call_hook
 
 REQUEST_TIMEOUT_S, ANSWER_WAIT_S = 10.0, 5.0

@@ -21,22 +21,22 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.events.cluster import Basis
-from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.container_membership import ContainerMembership, get_container_membership
 from splitbrain.harness.core.protocols.containers import Launch
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.records.conditions import FaultCondition, Progress
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook

@@ -19,12 +19,12 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Progress
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.conditions import Failover, FaultCondition, Progress
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.schedule.client_sides import CLIENT_SIDES, EVERYWHERE, OTHERS, OWN, TARGET, add_clients, mirror_for_clients
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.shared import partition_shapes

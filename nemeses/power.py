@@ -29,13 +29,13 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.crash_states import describe_state
-from splitbrain.harness.clusters.volumes import NO_AUTO_FLUSH
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.clusters.install.volumes import NO_AUTO_FLUSH
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.schedule.random_values import alternatives
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 from splitbrain.nemeses.shared.stalls import STALL_BOUNDS_S, crash_stalled

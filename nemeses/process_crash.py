@@ -16,14 +16,14 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.restarts import NO_POLICIES, PROCESS_CRASH_EFFECT, Restarter, Sighting
-from splitbrain.harness.core.restarts import KILLED_CODE
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.records.restarts import KILLED_CODE
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.nemeses.shared.outcomes import undone
 

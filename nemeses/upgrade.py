@@ -18,13 +18,13 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.error_words import name_error
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, NodeEditor, Replacement, choose_basis
+from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.nemeses.shared.node_by_node import PROMISED, TURN_OPTIONS, count_turn_seconds, restart_in_turn
 

@@ -33,6 +33,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
+    from splitbrain.harness.apps.scenarios.scenario import Scenario as Scenario
+    from splitbrain.harness.apps.scenarios.scenario import Trial as Trial
     from splitbrain.harness.check.interface.protocol import CheckContext as CheckContext
     from splitbrain.harness.check.interface.protocol import Checker as Checker
     from splitbrain.harness.check.interface.protocol import Model as Model
@@ -46,30 +48,20 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.errors import SetupError as SetupError
     from splitbrain.harness.core.errors import Unsupported as Unsupported
     from splitbrain.harness.core.errors import UsageError as UsageError
-    from splitbrain.harness.core.fixes import Change as Change
-    from splitbrain.harness.core.fixes import Risk as Risk
+    from splitbrain.harness.core.nemesis.fault import Fault as Fault
+    from splitbrain.harness.core.nemesis.fault import Outcome as Outcome
+    from splitbrain.harness.core.nemesis.fault import View as View
     from splitbrain.harness.core.op import Op as Op
-    from splitbrain.harness.core.options import Option as Option
     from splitbrain.harness.core.protocols import capabilities as capabilities
     from splitbrain.harness.core.protocols.capabilities import Client as Client
     from splitbrain.harness.core.protocols.capabilities import ErrorTable as ErrorTable
     from splitbrain.harness.core.protocols.capabilities import Result as Result
     from splitbrain.harness.core.protocols.checker_spec import CheckerSpec as CheckerSpec
     from splitbrain.harness.core.protocols.checker_spec import Require as Require
-    from splitbrain.harness.core.protocols.conditions import Failover as Failover
-    from splitbrain.harness.core.protocols.conditions import FinalRead as FinalRead
-    from splitbrain.harness.core.protocols.conditions import Interruption as Interruption
-    from splitbrain.harness.core.protocols.conditions import Overlap as Overlap
-    from splitbrain.harness.core.protocols.conditions import Progress as Progress
-    from splitbrain.harness.core.protocols.conditions import ReadAfterWrite as ReadAfterWrite
-    from splitbrain.harness.core.protocols.conditions import Recovery as Recovery
     from splitbrain.harness.core.protocols.consequences import Consequence as Consequence
     from splitbrain.harness.core.protocols.containers import Container as Container
     from splitbrain.harness.core.protocols.containers import Instance as Instance
     from splitbrain.harness.core.protocols.containers import Survey as Survey
-    from splitbrain.harness.core.protocols.fault import Fault as Fault
-    from splitbrain.harness.core.protocols.fault import Outcome as Outcome
-    from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
     from splitbrain.harness.core.protocols.full_disk import FullDiskActions as FullDiskActions
@@ -103,10 +95,20 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.workload import Completion as Completion
     from splitbrain.harness.core.protocols.workload import Workload as Workload
     from splitbrain.harness.core.protocols.workload import WorkloadContext as WorkloadContext
-    from splitbrain.harness.core.urls import Server as Server
-    from splitbrain.harness.core.urls import Url as Url
-    from splitbrain.harness.core.verdict import Anomaly as Anomaly
-    from splitbrain.harness.core.verdict import Verdict as Verdict
+    from splitbrain.harness.core.records.conditions import Failover as Failover
+    from splitbrain.harness.core.records.conditions import FinalRead as FinalRead
+    from splitbrain.harness.core.records.conditions import Interruption as Interruption
+    from splitbrain.harness.core.records.conditions import Overlap as Overlap
+    from splitbrain.harness.core.records.conditions import Progress as Progress
+    from splitbrain.harness.core.records.conditions import ReadAfterWrite as ReadAfterWrite
+    from splitbrain.harness.core.records.conditions import Recovery as Recovery
+    from splitbrain.harness.core.settings.options import Option as Option
+    from splitbrain.harness.core.settings.urls import Server as Server
+    from splitbrain.harness.core.settings.urls import Url as Url
+    from splitbrain.harness.core.verdicts.fixes import Change as Change
+    from splitbrain.harness.core.verdicts.fixes import Risk as Risk
+    from splitbrain.harness.core.verdicts.verdict import Anomaly as Anomaly
+    from splitbrain.harness.core.verdicts.verdict import Verdict as Verdict
     from splitbrain.harness.history.format import Format as Format
     from splitbrain.harness.history.history import History as History
     from splitbrain.harness.history.seen import Seen as Seen
@@ -115,8 +117,6 @@ if TYPE_CHECKING:
     from splitbrain.harness.run.overrides.errors import Unwritable as Unwritable
     from splitbrain.harness.run.overrides.flags import Flags as Flags
     from splitbrain.harness.run.overrides.writers import FixWriter as FixWriter
-    from splitbrain.harness.scenarios.scenario import Scenario as Scenario
-    from splitbrain.harness.scenarios.scenario import Trial as Trial
     from splitbrain.harness.testing.calls import Judged as Judged
     from splitbrain.harness.testing.calls import check as check
     from splitbrain.harness.testing.calls import run as run
@@ -145,7 +145,7 @@ _EXPORTS = {
     ),
     "Act": _Export("splitbrain.checkers.acts", "f process node outcome call ret asked given ext began ended ok ops place"),
     "Anomaly": _Export(
-        "splitbrain.harness.core.verdict",
+        "splitbrain.harness.core.verdicts.verdict",
         "type message ops kind key rules_out witness faults all_down wrote rests_on failed allowed sql part",
     ),
     "capabilities": _Export(
@@ -154,7 +154,7 @@ _EXPORTS = {
         "RemovableSet ElementSet Queue AckQueue Stack PriorityQueue Counter Increments Lock LeasedLock GuardedLock Log TransactionalLog "
         "Watch WatchedKeys UniqueIds Echo Orders Replica ReplicatedRegister Directed methods missing own_name client_of is_blocking",
     ),
-    "Change": _Export("splitbrain.harness.core.fixes", "program settings caution obstacle"),
+    "Change": _Export("splitbrain.harness.core.verdicts.fixes", "program settings caution obstacle"),
     "check": _Export("splitbrain.harness.testing.calls"),
     "CheckContext": _Export(
         "splitbrain.harness.check.interface.protocol",
@@ -182,9 +182,9 @@ _EXPORTS = {
     "Definite": _Export("splitbrain.harness.core.errors", "ext"),
     "Embedded": _Export("splitbrain.targets.embedded", "choose_sweep_load classify_op count_spare_bytes pad_next_write describe_load"),
     "ErrorTable": _Export("splitbrain.harness.core.protocols.capabilities", "definite"),
-    "Failover": _Export("splitbrain.harness.core.protocols.conditions", "own essential hint"),
+    "Failover": _Export("splitbrain.harness.core.records.conditions", "own essential hint"),
     "Fault": _Export(
-        "splitbrain.harness.core.protocols.fault",
+        "splitbrain.harness.core.nemesis.fault",
         "name effect title options params draw inject heal consequences impact provokes instant long everywhere of_clients sides fails "
         "extra_heal_s needs nonsense count_extra_seconds in_turn get_impact",
     ),
@@ -192,7 +192,7 @@ _EXPORTS = {
         "splitbrain.harness.core.protocols.fault_backend",
         "points mechanisms cut pause kill stop owe start skew shape flap reset dns limit disk fail_call settle_disks undo heal traces",
     ),
-    "FinalRead": _Export("splitbrain.harness.core.protocols.conditions", "f essential hint"),
+    "FinalRead": _Export("splitbrain.harness.core.records.conditions", "f essential hint"),
     "FixWriter": _Export(
         "splitbrain.harness.run.overrides.writers",
         "program flags write",
@@ -230,7 +230,7 @@ _EXPORTS = {
         "system role serves version ports options addresses helpers logs failover_s host_names keeps_connections syncs member_id settings "
         "is_shared early_exits memory_limit logins",
     ),
-    "Interruption": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Interruption": _Export("splitbrain.harness.core.records.conditions", "essential hint"),
     "Invariant": _Export("splitbrain.checkers.invariant", "name anomalies broken unseen facts at_end check"),
     "Judged": _Export("splitbrain.harness.testing.calls", "unknown valid results folder"),
     "Limitations": _Export("splitbrain.harness.core.protocols.target_records", "write_loss manual_restart no_recycling"),
@@ -249,37 +249,37 @@ _EXPORTS = {
     "OneVotePerTerm": _Export("splitbrain.harness.core.protocols.status"),
     "Op": _Export("splitbrain.harness.core.op", "index time process type f value error node ext is_client"),
     "Option": _Export(
-        "splitbrain.harness.core.options",
+        "splitbrain.harness.core.settings.options",
         "default doc choices kind secret is_load bounds is_time follows_project value_type read check shape describe format_default",
     ),
-    "Outcome": _Export("splitbrain.harness.core.protocols.fault", "result why evidence op_type"),
-    "Overlap": _Export("splitbrain.harness.core.protocols.conditions", "first second keys essential hint"),
+    "Outcome": _Export("splitbrain.harness.core.nemesis.fault", "result why evidence op_type"),
+    "Overlap": _Export("splitbrain.harness.core.records.conditions", "first second keys essential hint"),
     "Panel": _Export("splitbrain.harness.report.panel", "title short full after plot unit"),
-    "Progress": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Progress": _Export("splitbrain.harness.core.records.conditions", "essential hint"),
     "Promise": _Export(
         "splitbrain.harness.core.protocols.promise",
         "of model source says when waived overwrites loses_writes ends_at_failover subjects applies format_condition",
     ),
     "proved": _Export("splitbrain.nemeses.shared.outcomes"),
-    "ReadAfterWrite": _Export("splitbrain.harness.core.protocols.conditions", "writes reads keys under_load essential hint"),
+    "ReadAfterWrite": _Export("splitbrain.harness.core.records.conditions", "writes reads keys under_load essential hint"),
     "Recipe": _Export("splitbrain.harness.core.protocols.recipe", "apt wheels files python binaries base packages conda image"),
-    "Recovery": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Recovery": _Export("splitbrain.harness.core.records.conditions", "essential hint"),
     "Recycling": _Export("splitbrain.harness.core.protocols.log_recycling", "held_by symptom risk"),
     "Repair": _Export("splitbrain.harness.core.protocols.repairs", "line mechanism says action change cost is_fatal needs"),
     "Require": _Export("splitbrain.harness.core.protocols.checker_spec", "f where min_ok per_node"),
     "Result": _Export("splitbrain.harness.core.protocols.capabilities", "value ext"),
-    "Risk": _Export("splitbrain.harness.core.fixes", "mechanisms says action options cost change"),
+    "Risk": _Export("splitbrain.harness.core.verdicts.fixes", "mechanisms says action options cost change"),
     "run": _Export("splitbrain.harness.testing.calls"),
     "run_scenarios": _Export("splitbrain.harness.testing.scenarios"),
     "RunData": _Export("splitbrain.harness.report.panel", "results events folder", internal="log"),
     "RunFaults": _Export("splitbrain.harness.check.timeline.causes", "around", internal="intervals"),
     "SameStateAtIndex": _Export("splitbrain.harness.core.protocols.status"),
-    "Scenario": _Export("splitbrain.harness.scenarios.scenario", "name do given see rule within headers ignore accept"),
+    "Scenario": _Export("splitbrain.harness.apps.scenarios.scenario", "name do given see rule within headers ignore accept"),
     "Seen": _Export(
         "splitbrain.harness.history.seen",
         "history clients fs values answers found written changes writes_micro_ops micro_op keyed_txns versioned adds counts",
     ),
-    "Server": _Export("splitbrain.harness.core.urls", "host port options socket unapplied label socket_address is_loopback"),
+    "Server": _Export("splitbrain.harness.core.settings.urls", "host port options socket unapplied label socket_address is_loopback"),
     "ServerProgram": _Export(
         "splitbrain.harness.core.protocols.server_programs",
         "name default_folders data_variable find_config list_config_files",
@@ -319,21 +319,22 @@ _EXPORTS = {
         internal="log",
     ),
     "TRANSACTIONS": _Export("splitbrain.harness.core.protocols.promise"),
-    "Trial": _Export("splitbrain.harness.scenarios.scenario", "unique address url", internal="values"),
+    "Trial": _Export("splitbrain.harness.apps.scenarios.scenario", "unique address url", internal="values"),
     "undone": _Export("splitbrain.nemeses.shared.outcomes"),
     "Unsupported": _Export("splitbrain.harness.core.errors"),
     "UnsweptAction": _Export("splitbrain.harness.core.protocols.maintenance", "action"),
     "Unwritable": _Export("splitbrain.harness.run.overrides.errors"),
     "Url": _Export(
-        "splitbrain.harness.core.urls", "scheme user password hosts path parameters has_password driver check_parameters select_parameters"
+        "splitbrain.harness.core.settings.urls",
+        "scheme user password hosts path parameters has_password driver check_parameters select_parameters",
     ),
     "UsageError": _Export("splitbrain.harness.core.errors", "exit_code seen left way_out"),
     "Verdict": _Export(
-        "splitbrain.harness.core.verdict",
+        "splitbrain.harness.core.verdicts.verdict",
         "valid reason anomalies counts not_models holds facts broken at_end reasons unknown from_error list_reasons set_reasons",
     ),
     "View": _Export(
-        "splitbrain.harness.core.protocols.fault",
+        "splitbrain.harness.core.nemesis.fault",
         "nodes roles primaries rng failover_s struck running together linkless apart cluster backends hit claim_ranks poll_problem "
         "stopped logs spared controllers proxies of",
     ),

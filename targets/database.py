@@ -28,18 +28,18 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
+from splitbrain.harness.core.decisions.role_poll import extend_role_timeout, note_role_answer, record_role_answers
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target import Leaders, Target
-from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer, record_role_answers
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.memory_limit import MemoryBudget, get_memory_limit, list_limit_risks, note_max_heap, read_heap_budget
 from splitbrain.targets.preflight_errors import run_preflight
 from splitbrain.targets.tls import build_context

@@ -1,4 +1,4 @@
-"""How a target's detection lists the logins that a container offers. `harness/clusters/logins.py` then lets the server choose."""
+"""How a target's detection lists the logins that a container offers. `harness/clusters/survey/logins.py` then lets the server choose."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.password_syntax import is_secret_name
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin
-from splitbrain.harness.core.secret_search import SECRETS_FOLDER, holds_name
+from splitbrain.harness.core.secrets.password_syntax import is_secret_name
+from splitbrain.harness.core.secrets.secret_search import SECRETS_FOLDER, holds_name
 
 MAX_PASSWORDS_PER_ACCOUNT = 2  # a usual policy locks an account at the third wrong one
 MAX_LOGINS = 6

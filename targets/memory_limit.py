@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Risk
 
 MIB = 1 << 20
 MAX_HEAP = "max_heap"  # in an instance's settings, in bytes

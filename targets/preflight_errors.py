@@ -16,7 +16,7 @@ from splitbrain.harness.core.errors import AccessError as AccessError
 from splitbrain.harness.core.errors import Definite, Indefinite, ProtectionError, SetupError, SplitbrainError, UsageError, is_denied
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.targets.tls import diagnose_tls, uses_tls
 
 NOTHING_TOUCHED = "nothing was touched"

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.urls import SERVER_NAME, is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import SERVER_NAME, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 TLS_OPTIONS: Mapping[str, Option] = {

@@ -15,10 +15,10 @@ import time
 from pathlib import Path
 
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.run.workers.interpreter import Interpreter

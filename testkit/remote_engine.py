@@ -17,8 +17,8 @@ import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.clusters.docker.context import find_engine_endpoint
-from splitbrain.harness.clusters.docker.tunnel import copy_both_ways
+from splitbrain.harness.clusters.docker.engine.context import find_engine_endpoint
+from splitbrain.harness.clusters.docker.engine.tunnel import copy_both_ways
 from testkit.programs import describe_missing, require_program
 
 CLONE_NEWNET = 0x40000000

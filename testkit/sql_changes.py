@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.scenarios import queries
+from splitbrain.harness.apps.scenarios import queries
 from testkit import servers
 
 UNKNOWN_THREAD = 1094  # MySQL's ER_NO_SUCH_THREAD

@@ -11,10 +11,10 @@ import shutil
 import subprocess
 import sys
 
-from splitbrain.harness.clusters.recipes import conda_environment
+from splitbrain.harness.clusters.install.recipes import conda_environment
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from splitbrain.harness.core.protocols.recipe import Recipe
-from splitbrain.harness.core.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from splitbrain.targets.mysql.start import VERSIONS
 from testkit.servers import PASSWORD, find_free_port, make_folder, run_mariadb, run_postgres, serve, write_file
 from testkit.url_servers import ask_postgres, wait_until

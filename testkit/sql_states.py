@@ -6,10 +6,10 @@ import re
 import subprocess
 from collections import Counter
 
-from splitbrain.harness.clusters.recipes import conda_environment
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.clusters.install.recipes import conda_environment
 from splitbrain.harness.core.protocols.recipe import Recipe
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import Site
 from splitbrain.targets.mysql.start import VERSIONS
 from testkit import servers
 from testkit.sql_changes import apply_changes, build_server, choose_statement, count_rows

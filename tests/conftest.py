@@ -57,7 +57,7 @@ def pytest_runtest_protocol(item):
 
 def _imitate_restart_trial(patch):
     """Let imitated projects return whole from restarts. The trial's own tests undo this."""
-    from splitbrain.harness.core.restart_evidence import RestartEvidence
+    from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
     from splitbrain.harness.run.preparation import facts, preview
 
     for module in (facts, preview):
@@ -72,8 +72,8 @@ def pytest_runtest_setup(item):
 
 @functools.cache
 def _provide_base_image():
-    from splitbrain.harness.clusters.docker import images
-    from splitbrain.harness.clusters.docker.engine import Engine
+    from splitbrain.harness.clusters.docker.engine import images
+    from splitbrain.harness.clusters.docker.engine.engine import Engine
     from testkit.harness.docker_clusters import docker_unavailable_reason
 
     if not docker_unavailable_reason():
@@ -84,7 +84,7 @@ def _provide_base_image():
 @pytest.fixture(autouse=True)
 def _forget_secrets(monkeypatch):  # so a test's patches also last until its other fixtures have ended
     """Forget the secrets that a test has registered. A password such as `x` would be masked in all later tests of its process."""
-    from splitbrain.harness.core.masking import clear_secrets, get_registered_secrets, register_secrets
+    from splitbrain.harness.core.secrets.masking import clear_secrets, get_registered_secrets, register_secrets
 
     earlier = get_registered_secrets()  # those of fixtures with a wider scope
     yield

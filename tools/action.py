@@ -65,7 +65,7 @@ def parse_arguments(text: str) -> list[str]:
 
 def run(arguments_text: str) -> int:
     """Run the test, set the outputs, and return the command's exit code."""
-    from splitbrain.harness.clusters.docker.engine import start_time
+    from splitbrain.harness.clusters.docker.engine.engine import start_time
 
     set_output("verdict", "ERROR")
     words = parse_arguments(arguments_text)
@@ -87,7 +87,7 @@ def run(arguments_text: str) -> int:
 def clean_up(unfinished: str) -> int:
     """Remove what the run with this process id and start time has left in Docker. The runner kills a cancelled step after ten seconds."""
     from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans
-    from splitbrain.harness.clusters.docker.engine import start_time
+    from splitbrain.harness.clusters.docker.engine.engine import start_time
 
     pid, _, started = unfinished.partition(" ")
     deadline = time.monotonic() + EXIT_WAIT_S

@@ -15,7 +15,7 @@ from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from tools.reference_api import format_python_api
 from tools.reference_clusters import format_faults_by_cluster
 from tools.reference_commands import format_commands

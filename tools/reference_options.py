@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from tools.reference_markdown import escape, format_table
 
 SHARED_HEADING = "Shared options"

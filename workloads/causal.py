@@ -16,11 +16,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.register import choose_group_size, select_register_checker
 
 MAX_LINES, OPS_PER_CONVERSATION = 6, 60  # at 200 ops/s a conversation of 60 ops lasts 0.3 s, longer than most link delays

@@ -16,8 +16,8 @@ from splitbrain.harness.core.generators import Dice, Generator, concurrent_keys,
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import ReadAfterWrite, WorkloadCondition
 
 CHAIN = (("read-init", None), ("write", 1), ("read", None), ("write", 2), ("read", None))
 

@@ -15,11 +15,11 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.generators import Dice
 from splitbrain.harness.core.generators.basic import Drawn
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Set
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 
 OPS_PER_READ = 4  # one op in this many is a read
 

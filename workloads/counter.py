@@ -15,11 +15,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Counter
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.expected_values import ExpectedSum
 from splitbrain.workloads.final_reads import insist, on_every_node
 

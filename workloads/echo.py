@@ -14,8 +14,8 @@ from splitbrain.harness.core.generators import PENDING, Context, Generator
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.capabilities import Echo
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import WorkloadCondition
 
 MIN_ECHOES = 5  # few are enough, since little can go wrong with an echo
 

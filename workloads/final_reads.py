@@ -23,8 +23,8 @@ from splitbrain.harness.core.generators import (
     time_limit,
     until_ok,
 )
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.records.not_leader import is_not_leader
 
 MAX_TRIES = 20  # a node that refuses is retried for about 15 s (the worker backs off to a second), then it has no final read
 FINAL_READS_LIMIT_S = 45.0  # below the run's own limit for its final phase, so that reads made until then are kept

@@ -17,11 +17,11 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import GuardedLock, LeasedLock
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 
 MAX_OPS_PER_LOCK = 200
 MAX_CRASHES = 10  # per lock, because a crashed op stays pending for ever

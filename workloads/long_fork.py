@@ -14,9 +14,9 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Generator
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
 READS_PER_GROUP = 12

@@ -17,11 +17,11 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Lock
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 
 OPS_AFTER_CRASH = 10
 

@@ -16,11 +16,11 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, lift, on_threads
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Queue
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.final_reads import on_every_node
 from splitbrain.workloads.register import choose_group_size
 

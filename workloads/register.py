@@ -28,11 +28,11 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.generators.bursts import is_in_burst
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, TIMED_OUT, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.expected_values import ExpectedLatestValues
 from splitbrain.workloads.final_reads import SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
 from splitbrain.workloads.lasting_keys import LastingKeys

@@ -17,11 +17,11 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.generators import Dice
 from splitbrain.harness.core.generators.basic import Drawn
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import ReplicatedRegister
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 WRITES_PER_KEY = 20

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.service import is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 
 STRICT_MODELS = ("linearizable", "strict-serializable")  # those that forbid a stale read
 READS_BEFORE_STANDING_IN = 5

@@ -16,11 +16,11 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.register import select_register_checker
 
 WRITER_KEYS: tuple[tuple[int, ...], ...] = ((0, 1), (2,))  # the keys that each writes, in order

@@ -22,11 +22,11 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import RemovableSet, Set
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.expected_values import ExpectedElements
 from splitbrain.workloads.final_reads import MAX_TRIES, SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
 from splitbrain.workloads.removals import GOLDEN_RATIO, Removals

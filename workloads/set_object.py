@@ -15,11 +15,11 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.generators import Dice, Generator, concurrent_keys, limit, on_threads
 from splitbrain.harness.core.generators.basic import Drawn
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import ElementSet
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.register import choose_group_size
 
 

@@ -20,12 +20,12 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import AckQueue, Queue, Result
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.expected_writes import ExpectedDeliveries
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps
 

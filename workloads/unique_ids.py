@@ -14,8 +14,8 @@ from splitbrain.harness.core.generators import repeat
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.capabilities import UniqueIds
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.core.records.conditions import Overlap, WorkloadCondition
 
 
 class UniqueIdsWorkload(Workload):

@@ -17,9 +17,9 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INFO, INVOKE, Op
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.conditions import FinalRead, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.records.conditions import FinalRead, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.register import RegisterWorkload
 
 

@@ -21,11 +21,11 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.harness.core.errors import Compacted
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, limit, phases, until_ok
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Result, WatchedKeys
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps
 

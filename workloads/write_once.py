@@ -16,13 +16,13 @@ from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, lift, on_threads
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.records.conditions import ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.records.not_leader import is_not_leader
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.expected_values import ExpectedElements
 from splitbrain.workloads.roles import Roles, reserve_readers
 

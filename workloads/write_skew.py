@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
 WRITES_PER_PAIR = 20

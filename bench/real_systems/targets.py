@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import splitbrain as sb
-from splitbrain.harness.clusters.recipes import python_packages
+from splitbrain.harness.clusters.install.recipes import python_packages
 from splitbrain.targets import etcd, mongodb, nats, redis
 
 HERE = Path(__file__).resolve().parent

@@ -22,8 +22,8 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.scattered import find_scattered_outages
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.durations import parse_limit, parse_max_outage
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.settings.durations import parse_limit, parse_max_outage
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 MIN_UNPROVOKED_NS = SECOND  # a shorter outage before the first fault is the noise of a busy machine, and gets no row

@@ -16,8 +16,8 @@ from splitbrain.harness.check.timeline.episodes import get_episode
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, name_fault
 from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.events.load import Via
-from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
 
 MAX_NAMED_FAULTS, MAX_NAMED_KEYS = 2, 3
 MAX_POLL_DELAY_NS = 3 * SECOND  # a poll may show a new primary this much later than the clients found it

@@ -23,9 +23,9 @@ from splitbrain.checkers.availability.requests import Ints, Requests
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, to_seconds
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.fault_costs import NO_FAULT, FaultCost
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, FaultCost
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 from splitbrain.harness.history.arrays.outline import Mask
 from splitbrain.harness.history.history import History
 

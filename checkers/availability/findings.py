@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.availability.outages import Measured
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
-from splitbrain.harness.core.durations import format_latency
 from splitbrain.harness.core.error_words import reword_op_error
+from splitbrain.harness.core.settings.durations import format_latency
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 
 MAX_ANOMALIES = 10  # of each type
 MAX_ERROR_CHARS = 120

@@ -10,10 +10,10 @@ from splitbrain.checkers.availability.latency import Arrivals, Experience
 from splitbrain.checkers.availability.outages import Service
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span
-from splitbrain.harness.core.durations import format_latency
-from splitbrain.harness.core.fault_costs import FaultCost, Latency
-from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
+from splitbrain.harness.core.settings.durations import format_latency
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost, Latency
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 MIN_ANSWERS = 20  # fewer cannot show that a limit was kept
 MAX_FAILED_SHARE = 0.9  # beyond it, the answers are those at the edges of an outage

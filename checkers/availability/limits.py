@@ -16,9 +16,9 @@ from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Se
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, measure_within, to_seconds
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.core.fault_costs import FaultCost
-from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 TOO_LONG_HINT = "shorten the failure detection of the system and of any proxy, or raise the limit if this outage is acceptable"
 MAJORITY_HINT = "read in the healthy nodes' logs (logs/ in the run folder) what they were waiting for"

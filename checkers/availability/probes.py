@@ -14,7 +14,7 @@ from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, is_only_slow
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import Span, measure_within, subtract_spans, to_seconds
 from splitbrain.harness.core.events.load import DatabaseProbed
-from splitbrain.harness.core.fault_costs import Outage
+from splitbrain.harness.core.verdicts.fault_costs import Outage
 
 
 class Probes:

@@ -19,13 +19,13 @@ from splitbrain.checkers.availability.requests import Ints
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, subtract_spans
 from splitbrain.checkers.not_recovered import find_final_heal
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.events.load import FixedLoad, Via
 from splitbrain.harness.core.events.run import Interrupted
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
-from splitbrain.harness.core.service import MIN_RECOVERY_S, get_recovery_allowance_s
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.service import MIN_RECOVERY_S, get_recovery_allowance_s
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.history.keys import has_named_key
 
 MIN_ATTEMPTS = 5

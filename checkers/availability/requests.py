@@ -15,9 +15,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.availability.spans import Span
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import FAIL, OK
-from splitbrain.harness.core.service import READ_MICRO_OPS, is_answer, is_read_only_txn
+from splitbrain.harness.core.records.not_leader import is_not_leader
+from splitbrain.harness.core.verdicts.service import READ_MICRO_OPS, is_answer, is_read_only_txn
 from splitbrain.harness.history.arrays.outline import KINDS, Mask
 from splitbrain.harness.history.arrays.shapes import KEYED, KEYED_OTHER
 from splitbrain.harness.history.history import History

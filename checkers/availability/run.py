@@ -15,7 +15,7 @@ from splitbrain.harness.core.events.load import Backoff, ClientsPaused, Shards, 
 from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.events.run import EngineStalled, Stalled
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.settings.urls import URL_CLUSTER
 from splitbrain.harness.history.history import History
 
 DEFAULT_BACKOFF_S = DEFAULT_FAILOVER_S = 1.0  # of a run that does not record its own

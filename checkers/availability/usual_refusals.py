@@ -15,7 +15,7 @@ from itertools import compress
 import numpy as np
 
 from splitbrain.checkers.availability.requests import Ints, Requests
-from splitbrain.harness.core.followers import generalize_refusal
+from splitbrain.harness.core.decisions.followers import generalize_refusal
 
 MAX_CHANCE = 1e-6  # refusals in a row that are less likely than this are no coincidence
 MIN_OCCURRENCES = 2

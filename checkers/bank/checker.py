@@ -14,8 +14,8 @@ from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 SEVERITY = (UNEXPECTED, NIL, TOTAL, NEGATIVE)

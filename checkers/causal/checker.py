@@ -14,7 +14,7 @@ from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL, INFO
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 LINK, WRITE, READ = "causal-link", "causal-write", "causal-read"

@@ -24,7 +24,7 @@ from splitbrain.checkers.act_arrays import (
 )
 from splitbrain.checkers.causal_reverse import PHANTOM, REVERSE
 from splitbrain.checkers.samples import Sample
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import NULL, is_scalar, number_codes
 from splitbrain.harness.history.arrays.shapes import KEYED, KEYED_OTHER, KEYED_PAIR
 from splitbrain.harness.history.history import History

@@ -30,7 +30,7 @@ from splitbrain.checkers.counter.minimum import MinimumTracker
 from splitbrain.checkers.final_reads import needs_final_reads
 from splitbrain.checkers.samples import Sample
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import NULL, TRUE, is_integer, number_codes
 from splitbrain.harness.history.history import History
 

@@ -29,8 +29,8 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.check.losses.write_account import WriteAccount
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
 LINEARIZABLE = ("linearizable",)

@@ -12,7 +12,7 @@ from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, show
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 UNDECIDED = "this checker cannot decide whether eventual consistency holds"

@@ -31,7 +31,7 @@ from splitbrain.checkers.linearizable.window import shrink_window
 from splitbrain.checkers.linearizable.zones import Conflict, find_zone_conflict
 from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

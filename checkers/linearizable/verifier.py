@@ -34,7 +34,7 @@ from splitbrain.checkers.linearizable.operations import (
     operations_by_key,
 )
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 MAX_STATES = 500_000  # maximum number of (remaining ops, state) pairs

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from splitbrain.checkers.models import model_named, weakest
 from splitbrain.harness.check.interface.protocol import CheckContext, Checker
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 STRICT_MODELS = frozenset({"linearizable", "strict-serializable"})

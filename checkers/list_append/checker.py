@@ -40,7 +40,7 @@ from splitbrain.checkers.transactions.verdicts import (
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.compiled.policy import use_kernels
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

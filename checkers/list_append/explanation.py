@@ -15,7 +15,7 @@ from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR, WW
 from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
 from splitbrain.checkers.transactions.txns import APPEND, Mop, Txn, format_value, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 MAX_QUOTED = 8  # maximum number of list elements shown in full
 

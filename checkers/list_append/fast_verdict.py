@@ -47,7 +47,7 @@ from splitbrain.checkers.transactions.verdicts import (
 )
 from splitbrain.harness.compiled.parallel import run_both
 from splitbrain.harness.core.op import FAIL, INFO, OK
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

@@ -15,7 +15,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.moments import Gap, ReadResult, find_gaps
 from splitbrain.harness.check.losses.write_account import NOT_READ, WriteAccount
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import Call, History
 
 LOST = "lost-write"

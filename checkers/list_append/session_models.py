@@ -13,7 +13,7 @@ from splitbrain.checkers.models import implied
 from splitbrain.checkers.transactions.session_models import CAUSAL, PRAM, name_violation
 from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.checkers.transactions.verdicts import MAX_SHOWN, build_verdict
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 
 
 def decide_session_model(txns: Sequence[Txn], model: str, undecided: Verdict) -> Verdict:

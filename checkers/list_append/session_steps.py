@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 from splitbrain.checkers.list_append.explanation import format_list, format_txns, mop_to_json
 from splitbrain.checkers.transactions.formatting import build_anomaly
 from splitbrain.checkers.transactions.txns import APPEND, Mop, Txn, format_value, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 Place = tuple[int, int]  # of a micro-op: the number of its transaction, and its position in that
 Node = TypeVar("Node", bound=Hashable)

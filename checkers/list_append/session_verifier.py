@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.checkers.transactions.verifier import is_same_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 CAUSAL, PRAM = "causality-violation-process", "nonpram"
 SHAPES = {

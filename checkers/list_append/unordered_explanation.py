@@ -17,7 +17,7 @@ from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.transactions.formatting import build_anomaly
 from splitbrain.checkers.transactions.txns import APPEND, format_value, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 
 def explain_refutation(refutation: Refutation, versions: Versions, edges: Edges) -> Anomaly:

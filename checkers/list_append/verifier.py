@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.list_append.session_verifier import verify_steps
 from splitbrain.checkers.transactions.txns import select_mops_op, to_hashable
 from splitbrain.checkers.transactions.verifier import classify_cycle, contains_value, is_same_value, is_simple_cycle
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 

@@ -25,7 +25,7 @@ from splitbrain.checkers.log.ops import read_log_ops
 from splitbrain.checkers.log.progress import QUANTILES, SAMPLES
 from splitbrain.checkers.transactions.txns import NEVER, to_hashable
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.codes import MISSING
 from splitbrain.harness.history.history import History
 

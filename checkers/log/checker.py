@@ -44,8 +44,8 @@ from splitbrain.checkers.transactions.edges import WW
 from splitbrain.checkers.transactions.txns import format_value
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL, Op
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 SEVERITY = (

@@ -31,7 +31,7 @@ from splitbrain.checkers.log.rules import (  # fmt: skip
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, REALTIME, WR, WW
 from splitbrain.checkers.transactions.txns import format_value, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 
 def explain_finding(finding: Finding, logs: Logs) -> Anomaly:

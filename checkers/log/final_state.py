@@ -17,8 +17,8 @@ from splitbrain.checkers.transactions.txns import format_value, to_json_value
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.moments import Gap, ReadResult
 from splitbrain.harness.check.losses.write_account import EXPIRED, NOT_READ, Settled, WriteAccount
-from splitbrain.harness.core.verdict import Anomaly, Reason, TopicLoss
-from splitbrain.harness.core.write_doubts import INCOMPLETE
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, TopicLoss
+from splitbrain.harness.core.verdicts.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History
 
 UNFINISHED_PASS = Reason(INCOMPLETE, "the final polls stopped before the end of the log")

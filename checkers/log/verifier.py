@@ -13,7 +13,7 @@ from splitbrain.checkers.log.ops import LogOp, Polled, Sent, canonical_key, read
 from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.checkers.transactions.verifier import classify_cycle, is_simple_cycle
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 

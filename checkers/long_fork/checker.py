@@ -19,8 +19,8 @@ from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, form
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 

@@ -12,7 +12,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import FixedLoad
 from splitbrain.harness.core.events.messages import BadMessage, MessagesCounted
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import Call, History
 
 PROTOCOL, LIMIT = "protocol", "limit"

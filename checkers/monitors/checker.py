@@ -26,8 +26,8 @@ from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_
 from splitbrain.checkers.objects.conventions import suggest_opposite_order
 from splitbrain.checkers.options import BUDGET_OPTION, KEYED_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.shapes import KEYED
 from splitbrain.harness.history.history import History
 

@@ -23,7 +23,7 @@ from splitbrain.checkers.linearizable.operations import INFINITY, freeze
 from splitbrain.checkers.monitors.operations import ADD, CONTAINS, CRASHED_REMOVE, EMPTY, PEEK, REMOVE, Act, acts_by_key
 from splitbrain.checkers.monitors.priority_queue import get_priority
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 MAX_STATES = 400_000  # pairs of (remaining ops, state) that may be visited

@@ -15,7 +15,7 @@ from splitbrain.checkers.monotonic import DUPLICATE_VALUE, NONMONOTONIC_TIMESTAM
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import to_json_value
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 GUARANTEES = {

@@ -28,8 +28,8 @@ from splitbrain.checkers.objects.search import DEFAULT_BUDGET, OutOfBudget, sear
 from splitbrain.checkers.objects.window import shrink_window
 from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from splitbrain.checkers.acts import get_acts_of_key
 from splitbrain.checkers.conventions import suggest_initial_values, suggest_register_assumptions
 from splitbrain.checkers.objects.model import Model
 from splitbrain.harness.check.interface.protocol import Otherwise
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 REGISTERS = frozenset({"register", "cas-register"})

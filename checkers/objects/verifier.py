@@ -22,7 +22,7 @@ from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import Operation
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 MAX_STATES = 300_000  # pairs of (remaining ops, state) that may be visited

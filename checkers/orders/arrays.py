@@ -17,7 +17,7 @@ from splitbrain.checkers.orders.names import CLOCK_DRIFT, DEPEND_ON_ABSENCE, OPS
 from splitbrain.checkers.transactions.txns import NEVER
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import MISSING, NULL, is_string, number_codes
 from splitbrain.harness.history.arrays.nodes import Nodes
 from splitbrain.harness.history.history import History

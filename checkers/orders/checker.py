@@ -30,8 +30,8 @@ from splitbrain.checkers.orders.names import (
 from splitbrain.checkers.transactions.txns import format_value, to_hashable
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
 Order = tuple[str, str]  # offer, order

@@ -26,8 +26,8 @@ from splitbrain.checkers.options import (
     validate_options,
 )
 from splitbrain.harness.check.interface.protocol import CheckContext, Checker, Otherwise
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 

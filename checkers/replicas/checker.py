@@ -13,7 +13,7 @@ from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_ha
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL, INFO
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.history import History
 

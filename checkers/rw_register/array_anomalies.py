@@ -60,7 +60,7 @@ from splitbrain.checkers.transactions.verdicts import (
     select_findings,
 )
 from splitbrain.harness.core.op import FAIL, INFO, OK
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     import numpy as np

@@ -39,8 +39,8 @@ from splitbrain.checkers.transactions.verdicts import (
 )
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 DECIDED_BY_CYCLES = (

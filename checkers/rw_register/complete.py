@@ -20,7 +20,7 @@ from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions import session_models
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 from splitbrain.harness.core.op import INFO, OK
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 
 CAUSAL = "causal-cerone"
 # Weakest first: for any other model, the first that implies it is checked.

@@ -22,7 +22,7 @@ from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR
 from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
 from splitbrain.checkers.transactions.txns import UNSEEN, Mop, Txn, format_value, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 MAX_QUOTED = 8  # the most transactions that one message quotes
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
 from splitbrain.checkers.rw_register.serial_order import OrderProblem, is_valid_order, search_serial_order
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 

@@ -15,7 +15,7 @@ from splitbrain.checkers.rw_register.serial_order import OrderProblem
 from splitbrain.checkers.serial.checker import explain_decision
 from splitbrain.checkers.serial.decide import decide_model
 from splitbrain.checkers.transactions.txns import WRITE, Txn
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 MARGINS = (100, 1000)  # how many positions of the history to include on each side
 MAX_CONFLICTS = 2_000  # per search

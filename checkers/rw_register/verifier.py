@@ -14,7 +14,7 @@ from splitbrain.checkers.serial.verifier import verify_witness as of_orders
 from splitbrain.checkers.transactions.txns import select_mops_op
 from splitbrain.checkers.transactions.verifier import classify_cycle, is_same_value, is_simple_cycle
 from splitbrain.checkers.weak_isolation.verifier import verify_witness as of_levels
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 

@@ -38,9 +38,9 @@ from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.shrink import SEQUENTIAL, build_forced_order, shrink_violation
 from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, find_view_violation
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 ANOMALY_TYPES = {SEQUENTIAL: "nonsequential", CAUSAL: "noncausal", CONVERGENT: "nonconvergent", PRAM: "nonpram"}

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, WRITE, Operation, freeze, operations_by_key
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 MAX_STATES = 500_000  # pairs of (remaining ops, values of the keys) that may be visited

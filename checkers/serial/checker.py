@@ -26,8 +26,8 @@ from splitbrain.checkers.transactions.session_models import SEQUENTIAL, SESSION_
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_SHOWN = 8

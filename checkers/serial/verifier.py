@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.checkers.transactions.txns import select_mops_op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 UNSEEN = object()

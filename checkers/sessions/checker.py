@@ -32,9 +32,9 @@ from splitbrain.checkers.sessions.explanation import build_anomaly
 from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import KeyVersions, build_key_versions, identify_versions
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8

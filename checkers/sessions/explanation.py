@@ -12,7 +12,7 @@ from splitbrain.checkers.models import load_model_table
 from splitbrain.checkers.sequential.programs import Node, Program
 from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import FIRST, FOLLOWS, OWN, READS, REALTIME, SESSION, Edge
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 HEADLINES = {
     "monotonic-reads": "a process read an older version after a newer one",

@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, thaw
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 DEMANDED_RULES = {

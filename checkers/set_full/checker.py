@@ -49,7 +49,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.recovery import DoublesCounted
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Reason, Verdict
 from splitbrain.harness.history.arrays.shapes import ATOM, OTHER, PAIR
 from splitbrain.harness.history.history import History
 

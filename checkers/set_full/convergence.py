@@ -7,7 +7,7 @@ from splitbrain.checkers.set_full.classify import LOST, RESURRECTED, Finding, fi
 from splitbrain.checkers.set_full.operations import Read, show
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 
 def judge_convergence(sweep: Sweep, findings: list[Finding], context: CheckContext) -> tuple[list[Finding], Reason | None]:

@@ -15,7 +15,7 @@ from splitbrain.checkers.set_full.order import Contradiction
 from splitbrain.checkers.set_full.sessions import READ_YOUR_WRITES, SessionViolation
 from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE
 from splitbrain.harness.core.util.formatting import join_with_and
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 NONLINEARIZABLE = "nonlinearizable"

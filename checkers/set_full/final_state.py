@@ -15,8 +15,8 @@ from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
 from splitbrain.harness.check.losses.write_account import NOT_READ, WriteAccount
-from splitbrain.harness.core.verdict import AtEnd, Reason
-from splitbrain.harness.core.write_doubts import INCOMPLETE
+from splitbrain.harness.core.verdicts.verdict import AtEnd, Reason
+from splitbrain.harness.core.verdicts.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History
 
 MISSED_EARLIER = Reason(INCOMPLETE, "they were missing when they were last read, and no final read succeeded")

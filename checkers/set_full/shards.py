@@ -10,7 +10,7 @@ from collections.abc import Hashable
 from splitbrain.checkers.set_full.operations import show
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.load import Shards
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 
 def list_shard_keys(context: CheckContext) -> frozenset[Hashable]:

@@ -14,8 +14,8 @@ from splitbrain.checkers.set_full.classify import LOST, Finding, as_undecided
 from splitbrain.checkers.set_full.operations import Read, SetOperations, show
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.load import LeaderReads, SparseKeys
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.records.not_leader import is_not_leader
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
 

@@ -13,9 +13,9 @@ from splitbrain.checkers.findings import MAX_REPORTED, unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, show, thaw
 from splitbrain.checkers.options import INITIAL_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

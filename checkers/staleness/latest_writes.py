@@ -16,7 +16,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.loss_windows import find_losses
 from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
 from splitbrain.harness.check.losses.write_account import WriteAccount
-from splitbrain.harness.core.verdict import AtEnd, Verdict
+from splitbrain.harness.core.verdicts.verdict import AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
 

@@ -14,7 +14,7 @@ import numpy as np
 from splitbrain.checkers.act_arrays import ActArrays, Ints, Mask, count, find_first, read_act_arrays, reduce_by_group
 from splitbrain.checkers.samples import Sample
 from splitbrain.checkers.transactions.txns import NEVER
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import NULL, is_scalar, number_codes
 from splitbrain.harness.history.history import History
 

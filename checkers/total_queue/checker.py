@@ -22,9 +22,9 @@ from splitbrain.harness.check.losses.moments import Gap, ReadResult
 from splitbrain.harness.check.losses.write_account import MAYBE_TAKEN, NOT_READ, WriteAccount
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL, INFO, Op
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count, format_times
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 LOST, PHANTOM, DUPLICATE = "lost-write", "phantom-element", "duplicate-element"

@@ -11,7 +11,7 @@ from typing import Any
 from splitbrain.checkers.models import ruled_out, weakest
 from splitbrain.checkers.transactions.edges import PROCESS, REALTIME
 from splitbrain.checkers.transactions.txns import Mop, Txn, to_json_value
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 
 def format_txn(name: str, txn: Txn, format_mop: Callable[[Mop], str]) -> str:

@@ -13,8 +13,8 @@ from typing import Any, ClassVar
 from splitbrain.checkers.conventions import suggest_register_assumptions
 from splitbrain.checkers.transactions.txns import Txn, to_hashable
 from splitbrain.harness.check.interface.protocol import Otherwise
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import NULL
 from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 from splitbrain.harness.history.history import History

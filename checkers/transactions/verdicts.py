@@ -21,7 +21,7 @@ from splitbrain.checkers.transactions.session_models import (
     list_violated_with,
 )
 from splitbrain.checkers.transactions.txns import Txn
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
 
 MAX_SHOWN = 8
 STRICT_SERIALIZABLE = "strict-serializable"

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.checkers.samples import take_excerpt
 from splitbrain.checkers.verification.excerpts import Excerpts, is_decoded
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from operator import or_
 from typing import Any
 
 from splitbrain.harness.core.op import INFO, INVOKE, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import NULL
 from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.arrays.session_columns import get_session_columns

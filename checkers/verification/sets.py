@@ -16,7 +16,7 @@ import msgspec
 from splitbrain.checkers.set_full.operations import encode_element
 from splitbrain.checkers.verification.excerpts import Excerpts, is_decoded
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import MAX_INTEGER
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import strip_key

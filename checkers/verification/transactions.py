@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.transactions.txns import select_mops_op, to_hashable
 from splitbrain.checkers.verification.excerpts import Excerpts
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.history.history import Call, History

@@ -32,7 +32,7 @@ from splitbrain.checkers.watch.model import WriteSequence
 from splitbrain.checkers.watch.rules import GAP, RESUME
 from splitbrain.checkers.watch.streams import ABSENT, DELETE, PUT, Event, ProgressMark, Selection, Stream, Write, read_writes_and_streams
 from splitbrain.harness.check.witnesses.parse_cache import cached_parser
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import FALSE, MISSING, NULL, TRUE, is_integer, is_scalar, is_string
 from splitbrain.harness.history.arrays.nodes import Nodes
 from splitbrain.harness.history.history import History

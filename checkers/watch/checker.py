@@ -31,7 +31,7 @@ from splitbrain.checkers.watch.rules import (
 )
 from splitbrain.checkers.watch.streams import Event, ProgressMark, Selection, Write, read_writes_and_streams
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 REVISION_ORDER, SHARED_REVISION = "revision-order", "shared-revision"

@@ -9,7 +9,7 @@ from collections.abc import Hashable
 
 from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.checkers.watch.streams import ABSENT, NULL, Event, ProgressMark, Stream, Write, read_writes_and_streams
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
 

@@ -29,8 +29,8 @@ from splitbrain.checkers.weak_isolation.graph import Level
 from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, LevelResult, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, AmbiguousRead
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Valid, Verdict
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Valid, Verdict
 from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.history.history import History
 

@@ -17,7 +17,7 @@ from splitbrain.checkers.weak_isolation.causes import find_causal_path
 from splitbrain.checkers.weak_isolation.cycle import Step
 from splitbrain.checkers.weak_isolation.graph import Level
 from splitbrain.checkers.weak_isolation.reads_from import ABORTED, FUTURE, GARBAGE, INITIAL, INTERMEDIATE, Finding
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 INITIAL_STATE_NAME = "the initial state"
 MAX_QUOTED_MOPS = 12  # a longer transaction is quoted only in part

@@ -20,7 +20,7 @@ from splitbrain.checkers.transactions.verdicts import build_verdict
 from splitbrain.checkers.weak_isolation.explanation import format_mop, mop_to_json
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 GUARANTEE_CHECKERS = {checker.name: checker for checker in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)}

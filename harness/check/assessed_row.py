@@ -5,7 +5,7 @@ from __future__ import annotations
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.results import Results

@@ -18,14 +18,14 @@ from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
 from splitbrain.harness.check.row_verdict import ACCEPT, CACHE, JudgedRow, Try, judge_row
+from splitbrain.harness.core.decisions.overload import describe_overload
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.protocols.applying import APPLY
-from splitbrain.harness.core.rule_lists import apply_rules
-from splitbrain.harness.core.rulings import Decision, Doubt, Ruling, Waiver, assign_part, decide
-from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.rule_lists import apply_rules
+from splitbrain.harness.core.verdicts.rulings import Decision, Doubt, Ruling, Waiver, assign_part, decide
+from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
 from splitbrain.harness.store.events import read_events

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from splitbrain.harness.core.failures import list_failure_names
-from splitbrain.harness.core.rulings import Doubt, Ruling, Scope, Waiver
 from splitbrain.harness.core.util.formatting import format_name_list
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, Scope, Waiver
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.accepted_rows import name_gap
 from splitbrain.harness.store.assessment import AssessmentRecord
 

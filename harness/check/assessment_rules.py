@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.assessment_gaps import judge_unplayable_rows, judge_untested
 from splitbrain.harness.check.row_verdict import NOT_PLAYED, NOT_TESTED
-from splitbrain.harness.core.rulings import Doubt, Ruling, Scope, Waiver
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, Scope, Waiver
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part
 

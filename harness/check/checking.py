@@ -14,7 +14,7 @@ from splitbrain.harness.check.jobs.first_check import check_soonest
 from splitbrain.harness.check.rules import catalog
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.rule_lists import apply_rules
+from splitbrain.harness.core.verdicts.rule_lists import apply_rules
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.kinds import ASSESSMENT, HISTORY_RUN, identify_run

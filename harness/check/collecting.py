@@ -15,7 +15,7 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.check.witnesses.verify import check_conforming, find_misfit
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 from splitbrain.harness.history.arrays.reading import add_arrays
 from splitbrain.harness.history.history import History
 
@@ -97,7 +97,7 @@ def _fit_history(checker: Checker, case: Case) -> Verdict | None:
 
 def _warm(history: History, specs: Sequence[CheckerSpec]) -> None:
     """Call a checker class's `warm(history)`, if it has one, before the fork, so that the children share its data."""
-    from splitbrain.harness.core.registry import find
+    from splitbrain.harness.core.settings.registry import find
 
     for spec in specs:
         if (warm := getattr(find("checkers", spec.name), "warm", None)) is not None:

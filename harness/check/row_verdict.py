@@ -16,12 +16,12 @@ from splitbrain.harness.check.assessed_row import (
     measure_loss_s,
 )
 from splitbrain.harness.check.losses.write_account import NOT_READ
-from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
-from splitbrain.harness.core.rule_lists import apply_rules
-from splitbrain.harness.core.rulings import Doubt, Finding, Ruling, Scope, Waiver, assign_part, decide, is_voided_by, is_waived_by
+from splitbrain.harness.core.settings.durations import format_upper_bound
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason
+from splitbrain.harness.core.verdicts.rule_lists import apply_rules
+from splitbrain.harness.core.verdicts.rulings import Doubt, Finding, Ruling, Scope, Waiver, assign_part, decide, is_voided_by, is_waived_by
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES, name_finding
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
 from splitbrain.harness.store.assessment import Acceptance, Part

@@ -25,7 +25,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.formatting import format_count, format_times
 from splitbrain.harness.core.util.minimize import minimize
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 SHRINK_TIMEOUT_S = 120.0  # a slow checker may have to run thousands of times
@@ -146,7 +146,7 @@ def _identify_read(history: History, anomaly: Anomaly) -> object:
 
 
 def _find_divider(spec: CheckerSpec) -> Divide | None:
-    from splitbrain.harness.core.registry import find, list_registered
+    from splitbrain.harness.core.settings.registry import find, list_registered
 
     family = getattr(find("checkers", spec.name), "shrinks_like", spec.name)
     return find("parts", family) if family in list_registered("parts") else None

@@ -9,8 +9,8 @@ import inspect
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import methods
+from splitbrain.harness.core.settings.options import Option
 
 
 def format_client_needs(cls: Any) -> list[str]:

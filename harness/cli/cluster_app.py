@@ -37,9 +37,9 @@ from splitbrain.harness.cli.shared_options import (
     seconds,
     value,
 )
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import read_project_name
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import read_project_name
 
 app = typer.Typer()
 
@@ -94,7 +94,7 @@ def look_(
     from splitbrain.harness.cli.commands.look_command import look_command
     from splitbrain.harness.cli.commands.url_commands import split_urls
     from splitbrain.harness.cli.plan_fields import apply_options
-    from splitbrain.harness.core.durations import check_limits
+    from splitbrain.harness.core.settings.durations import check_limits
     from splitbrain.harness.run.preparation.project_files import settle_project_files
     from splitbrain.harness.run.preparation.project_selection import select_project
     from splitbrain.harness.store.plan import Plan

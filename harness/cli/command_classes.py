@@ -36,7 +36,7 @@ class Command(_PlainHelp, TyperCommand):
         return super().parse_args(ctx, args)
 
     def _reject_urls(self, ctx: Any, args: list[str]) -> None:
-        from splitbrain.harness.core.urls import is_url
+        from splitbrain.harness.core.settings.urls import is_url
 
         values, extra, _ = self.make_parser(ctx).parse_args(list(args))
         takes_urls = any(parameter.name == "urls" for parameter in self.params)  # then its first argument may be one too

@@ -6,12 +6,12 @@ import math
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.registry import is_registered, list_registered
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.registry import is_registered, list_registered
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 

@@ -27,7 +27,7 @@ from splitbrain.harness.cli.shared_options import (
     seconds,
     value,
 )
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 
 MINIMIZING = "Minimizing"
 app = typer.Typer()

@@ -13,7 +13,7 @@ import typer
 from splitbrain.harness.cli.command_classes import Command, Group
 from splitbrain.harness.cli.shared_options import ADVANCED, OUTPUT, Details, Json, Junit, Quiet, Store, flag, seconds, value
 from splitbrain.harness.cli.store_app import serve
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 
 NETWORK, WORKLOADS, LIMITS, EXPLORING = "Network and faults", "Workload settings", "Checks and limits", "Exploring message orders"
 

@@ -122,7 +122,7 @@ def _report_usage_error(error: Any, arguments: list[str]) -> int:
         print(error.format_message())
         return 0
     from splitbrain.harness.cli.near_misses import suggest_command, suggest_option
-    from splitbrain.harness.core.masking import mask_option
+    from splitbrain.harness.core.secrets.masking import mask_option
 
     command = error.ctx.command_path if getattr(error, "ctx", None) is not None else "splitbrain"
     message = error.format_message() if hasattr(error, "format_message") else str(error)

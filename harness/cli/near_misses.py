@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.core.compose_option import FILE_SUFFIXES
+from splitbrain.harness.core.settings.compose_option import FILE_SUFFIXES
 
 # Of the options on the right, the first that the command has is suggested.
 OPTIONS_BY_SYNONYMS = {

@@ -14,11 +14,11 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import check_limits, parse_plain_time
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import MASK, mask_option
-from splitbrain.harness.core.registry import check_consistency
+from splitbrain.harness.core.secrets.masking import MASK, mask_option
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import check_limits, parse_plain_time
+from splitbrain.harness.core.settings.registry import check_consistency
 from splitbrain.harness.store.kinds import is_stored_run
 
 MAX_TIMEOUT_S, MAX_MEMORY_MB = 10_000_000.0, 100_000_000

@@ -17,11 +17,11 @@ from splitbrain.harness.cli.options import check_budget, check_seed
 from splitbrain.harness.cli.plan_fields import apply_options
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import split_compose_files
-from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import check_consistency, find
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import split_compose_files
+from splitbrain.harness.core.settings.durations import check_limits
+from splitbrain.harness.core.settings.registry import check_consistency, find
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, check_attach, locate_files
 

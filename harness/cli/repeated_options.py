@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Any
 
 from splitbrain.harness.cli.command_classes import Command
-from splitbrain.harness.core.compose_option import split_compose_files
+from splitbrain.harness.core.settings.compose_option import split_compose_files
 
 SINGLE_VALUE_OPTIONS = {"compose", "context", "namespace", "schedule", "workload", "target", "as_"}
 COMMAND = "splitbrain.command"  # in a context's `meta`: the words after `--`

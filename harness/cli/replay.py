@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.cli.default_faults import adopt_round_length
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import split_compose_files
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, describe_code, split_file
-from splitbrain.harness.core.system_files import has_toml_suffix
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import split_compose_files
+from splitbrain.harness.core.settings.registry import ALLOW_CODE, Untrusted, describe_code, split_file
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import (
     PROGRAM_OPTIONS,

@@ -53,7 +53,7 @@ from splitbrain.harness.cli.shared_options import (
     seconds,
     value,
 )
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 
 app = typer.Typer()
 

@@ -42,9 +42,9 @@ from splitbrain.harness.cli.shared_options import (
     seconds,
     value,
 )
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import LIMITS, name_limit_option
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import LIMITS, name_limit_option
 
 app = typer.Typer()
 SEARCH_PLAN_OPTIONS = {
@@ -169,7 +169,7 @@ def track(
         splitbrain track --repeat 0    # show stored results
     """
     from splitbrain.harness.cli.commands.track_command import TrackOptions, track_command
-    from splitbrain.harness.core.registry import find
+    from splitbrain.harness.core.settings.registry import find
     from splitbrain.harness.experiments.machines import use_scheduler
 
     folder = findings or find("findings", "shipped")
@@ -295,7 +295,7 @@ def _expand_run_folder(target: str) -> str:
 def _check_search_options(given: dict[str, Any], explicit: set[str]) -> None:
     """Raise UsageError for options of `search` that do not fit together, and warn of those that a plan file overrides."""
     from splitbrain.harness.cli.system_files import is_plan_file
-    from splitbrain.harness.core.compose_option import split_compose_files
+    from splitbrain.harness.core.settings.compose_option import split_compose_files
 
     if given["crash_points"] and (split_compose_files(given["compose"]) or given["set_up"]):
         from splitbrain.harness.cli.commands.sweep_command import refuse_sweep_of_copy

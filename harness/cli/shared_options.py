@@ -1,6 +1,6 @@
 """Typer annotations for options that several commands share, so that `--json` or `--compose` means the same everywhere.
 
-The defaults that a `Plan` has too are in core/defaults.py; each command sets the others.
+The defaults that a `Plan` has too are in core/settings/defaults.py; each command sets the others.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
-from splitbrain.harness.core.durations import parse_plain_time
+from splitbrain.harness.core.settings.durations import parse_plain_time
 
 # Headings of the option groups in `--help`. Options without a group come first.
 LOAD, FAULTS, CHECKING, OUTPUT, ADVANCED = "Load", "Faults", "Checking", "Output", "Advanced"

@@ -9,7 +9,7 @@ import typer
 
 from splitbrain.harness.cli.command_classes import Command, Group
 from splitbrain.harness.cli.shared_options import Store, flag, value
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 
 app = typer.Typer(cls=Group, no_args_is_help=True)
 Specs = Annotated[str, value("DIR", "Directory of your own specs, with a specs.toml (default: the built-in specs).")]

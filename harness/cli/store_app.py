@@ -9,7 +9,7 @@ import typer
 
 from splitbrain.harness.cli.command_classes import Command
 from splitbrain.harness.cli.shared_options import AllowCode, Details, Json, Store, value
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 
 app = typer.Typer()
 

@@ -14,8 +14,8 @@ import msgspec
 
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import mask_urls
-from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
+from splitbrain.harness.core.secrets.masking import mask_urls
+from splitbrain.harness.core.settings.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.assessment import find_leading_part, locate_part
 from splitbrain.harness.store.files import read_regular_file
@@ -28,7 +28,7 @@ NOT_CHECKED = "this is the verdict stored in the folder; it was not checked agai
 def read_results(folder: Path) -> Results | None:
     """Return a run's results.json, or None if it is missing, damaged or a symlink. Its path is where the run is now."""
     if not (folder / "results.json").exists() and (folder / SWEEP_FILE).exists():  # earlier releases stored only that for a sweep
-        from splitbrain.harness.check.crash_sweep import check_sweep
+        from splitbrain.harness.sweeps.verdict import check_sweep
 
         try:
             return check_sweep(folder)

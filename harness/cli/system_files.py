@@ -10,12 +10,12 @@ import tomllib
 from collections.abc import Collection
 from pathlib import Path
 
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.core.compose_option import has_project
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.core.decisions.system_files import FileTarget, has_toml_suffix
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.registry import ALLOW_CODE
-from splitbrain.harness.core.system_files import FileTarget, has_toml_suffix
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.compose_option import has_project
+from splitbrain.harness.core.settings.registry import ALLOW_CODE
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan, find_run_folder
 from splitbrain.harness.store.resolve import make_target

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 
 MEANINGS = {  # of the errors that often come without a message
     "TimeoutError": "no answer in time",

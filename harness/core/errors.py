@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.masking import mask, mask_distinctive
+from splitbrain.harness.core.secrets.masking import mask, mask_distinctive
 
 EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN, EXIT_INTERRUPTED, EXIT_USAGE, EXIT_INTERNAL = 0, 1, 2, 130, 254, 255
 ERROR_PREFIX = "error: "

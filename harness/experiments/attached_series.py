@@ -14,12 +14,12 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.cluster import NotRemoved
 from splitbrain.harness.core.events.node_names import read_node_labels
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.planning.setup import add_route_hazards
 from splitbrain.harness.store.events import read_events

@@ -25,7 +25,6 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.compiled.policy import make_command_environment
-from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import (
     ERROR_PREFIX,
     EXIT_INTERNAL,
@@ -35,9 +34,10 @@ from splitbrain.harness.core.errors import (
     SetupError,
     strip_error_prefix,
 )
-from splitbrain.harness.core.undecided import Undecided
+from splitbrain.harness.core.settings.compose_option import split_compose_files
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
+from splitbrain.harness.core.verdicts.undecided import Undecided
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml

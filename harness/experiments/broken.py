@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.options import read_options
 
 TARGET_TEMPLATE = '''"""{target} with one line of {file} changed, written by `splitbrain matrix`: its anomaly must come back."""
 
 from pathlib import Path
 
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 
 NODE = Path(__file__).parent / "node"
 

@@ -15,9 +15,9 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.copies.isolation.networks import has_fixed_subnet
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.memory import list_shared_free_memory

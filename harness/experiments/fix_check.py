@@ -12,9 +12,9 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.rulings import Doubt, Finding, Ruling, decide
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import OTHER_REASON, Reason, Valid
+from splitbrain.harness.core.verdicts.rulings import Doubt, Finding, Ruling, decide
+from splitbrain.harness.core.verdicts.verdict import OTHER_REASON, Reason, Valid
 from splitbrain.harness.experiments.repeats import Rate, bound_unseen_rate, compute_chance_of_luck, count_needed_clean_runs
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.results import Results

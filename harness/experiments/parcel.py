@@ -15,9 +15,9 @@ from typing import Any, NoReturn
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import split_compose_files
 from splitbrain.harness.core.util.user_code import PACKAGE_FOLDER
 from splitbrain.harness.store.plan import Plan, format_plan, locate_files, read_plan
 from splitbrain.harness.store.resolve import make_target

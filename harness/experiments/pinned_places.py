@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.core.durations import format_time
 from splitbrain.harness.core.protocols.points import RARE_CALL
+from splitbrain.harness.core.settings.durations import format_time
 from splitbrain.harness.experiments.reductions import EpisodeCase
 from splitbrain.harness.experiments.relative_lines import Line, remove_lines
 

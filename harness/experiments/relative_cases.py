@@ -17,9 +17,9 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_int
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded, Places
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Episode
+from splitbrain.harness.core.verdicts.verdict import Episode
 from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, Variant
 from splitbrain.harness.experiments.relative_lines import Line, follows_primary, name_line, name_numbered_lines, remove_lines

@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.durations import is_deadline
+from splitbrain.harness.core.settings.durations import is_deadline
 
 Line = Mapping[str, Any]
 TRIGGER_KEYS = ("at", "every", "when", "after", "from", "times", "optional")

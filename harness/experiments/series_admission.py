@@ -6,12 +6,12 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.admission import STARTUP_LIMIT_S
+from splitbrain.harness.clusters.survey.admission import STARTUP_LIMIT_S
+from splitbrain.harness.core.decisions.hazards import assess_survey
+from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.retries import compute_retry_wait_s
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
 from splitbrain.harness.run.planning.setup import set_up

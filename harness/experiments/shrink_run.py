@@ -33,11 +33,11 @@ import msgspec
 
 from splitbrain.harness.check.interface.inside import INSIDE_TYPES
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
-from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
+from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.private_folders import create_private_folder
-from splitbrain.harness.core.verdict import Sql
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided, select_commonest
+from splitbrain.harness.core.verdicts.verdict import Sql
 from splitbrain.harness.experiments.attached_series import AttachedSeries, NotRecoveredError
 from splitbrain.harness.experiments.batch import (
     ChildResult,

@@ -19,7 +19,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.clusters.logins import Rejections, add_rejections, get_rejections
+from splitbrain.harness.clusters.survey.logins import Rejections, add_rejections, get_rejections
 from splitbrain.harness.core.errors import (
     EXIT_INTERNAL,
     EXIT_INTERRUPTED,
@@ -32,9 +32,9 @@ from splitbrain.harness.core.errors import (
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.load import LoadEnded
 from splitbrain.harness.core.events.run import RunCrashed
-from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
+from splitbrain.harness.core.secrets.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.live_runs import mark_run_as_live

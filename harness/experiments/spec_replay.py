@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.run import StepPlayed
-from splitbrain.harness.core.undecided import Undecided
+from splitbrain.harness.core.verdicts.undecided import Undecided
 from splitbrain.harness.experiments.batch import run_in_subprocess
 from splitbrain.harness.experiments.counterexample import Replay, build_replay_plan, convert_counterexample, list_action_labels, read_replay
 from splitbrain.harness.experiments.specs import Position, Spec, resolve_constants, run_tlc

@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.check.known.findings import RISKY, SIDES, Finding
 from splitbrain.harness.check.known.key_facts import locate_anomaly
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s, run_arguments
 from splitbrain.harness.experiments.result_rows import read_rows
 from splitbrain.harness.store.results import Results

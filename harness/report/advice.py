@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.harness.check.timeline.idle_faults import describe_idle_fault
-from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.op import DOUBTFUL_REPLY
-from splitbrain.harness.core.verdict import Anomaly, Known
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Known
 from splitbrain.harness.report.crashes import advise_on_crash
 from splitbrain.harness.report.maelstrom_terms import get_maelstrom_workload
 from splitbrain.harness.store.results import Results

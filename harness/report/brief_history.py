@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report import summary
 from splitbrain.harness.report.brief import MAX_LINES, count_rows, format_brief
 from splitbrain.harness.report.cause import describe_brief_cause

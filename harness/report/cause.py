@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.timeline.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.util.formatting import format_count, format_name_list, join_with_and, merge_repeats
-from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
+from splitbrain.harness.core.verdicts.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
 from splitbrain.harness.store.results import Results
 
 LOG_LABEL = "node logs"  # of quoted log lines, in which node names are not replaced

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 CRASH = "unexpected-exit"
 LAST_FAULT_LABEL = "last fault"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.util.formatting import format_count
 
 MAX_BRIEF_NAMES = 2

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.harness.check.final_reads.missing_write import describe_missing_write
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.log_example import format_log_operation
 from splitbrain.harness.report.values import format_value, split_key
 from splitbrain.harness.store.files import is_regular_file

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.registry import is_registered
+from splitbrain.harness.core.settings.registry import is_registered
 from splitbrain.harness.report.maelstrom_terms import describe_model_source
 from splitbrain.harness.report.meanings import WORKLOAD_RULES, describe_model
 from splitbrain.harness.store.results import Results

@@ -15,7 +15,7 @@ import msgspec
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.key_names import strip_prefix
 from splitbrain.harness.report.statements import format_sql

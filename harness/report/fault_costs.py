@@ -6,10 +6,10 @@ import textwrap
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.core.durations import format_latency, format_upper_bound
-from splitbrain.harness.core.fault_costs import ACCEPTING_LIMIT, LOSS_ACCEPTED, FaultCost, Outage
+from splitbrain.harness.core.settings.durations import format_latency, format_upper_bound
 from splitbrain.harness.core.util.formatting import escape_line, format_count, merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdicts.fault_costs import ACCEPTING_LIMIT, LOSS_ACCEPTED, FaultCost, Outage
 from splitbrain.harness.store.results import Results
 
 NOTHING = "-"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 MAX_HEADLINE_CHARS = 120  # of two ways to write a headline, the longer one is used only if it fits
 DETAIL_LABEL = "detail"

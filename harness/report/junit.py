@@ -13,7 +13,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.secrets.masking import mask_distinctive
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.outline import ReportedCase

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.values import format_value
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from splitbrain.harness.core.registry import collect_declarations
+from splitbrain.harness.core.settings.registry import collect_declarations
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 MODELS: dict[str, str] = {
     "linearizable": "each operation takes effect at one instant between its request and its response",

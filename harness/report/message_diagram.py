@@ -18,7 +18,7 @@ from splitbrain.harness.core.events.messages import NetworkOpened
 from splitbrain.harness.core.message import encode, is_client
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.util.formatting import escape_line, format_count
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.core.sweep import Missed
+from splitbrain.harness.core.decisions.sweep import Missed
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.brief import OTHERS_LABEL, WARNINGS_LABEL
 from splitbrain.harness.report.headline import DETAIL_LABEL

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.store.results import Results
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 
-from splitbrain.harness.core.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide, is_voided_by, is_waived_by
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.verdicts.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide, is_voided_by, is_waived_by
 from splitbrain.harness.report.summary import WIDTH, wrap_paragraph
 
 LABEL = "rulings"

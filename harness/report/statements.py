@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.verdict import Anomaly, Sql, Statement
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Sql, Statement
 
 SQL_LABEL = "statements"
 MAX_SUMMARY_STATEMENTS = 16

@@ -21,12 +21,12 @@ from splitbrain.harness.check.interface.inside import describe_what_held, has_un
 from splitbrain.harness.check.timeline.idle_faults import describe_idle_fault
 from splitbrain.harness.clusters.backends.crash_states import summarize_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
-from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED
-from splitbrain.harness.core.fix_steps import STEPS_LABEL
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.util.formatting import escape_line, format_count, format_name_list, format_times, join_with_and
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, CUT_SHORT, Anomaly
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_ACCEPTED
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, CUT_SHORT, Anomaly
 from splitbrain.harness.report.advice import (
     RUN_CHECKERS,
     advise_on_unknown,

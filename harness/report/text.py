@@ -28,7 +28,7 @@ from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.events.subject import SqlPrepared
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.brief import format_brief, point_to_details
 from splitbrain.harness.report.brief_history import build_brief_parts

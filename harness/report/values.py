@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.masking import mask_urls
+from splitbrain.harness.core.secrets.masking import mask_urls
 from splitbrain.harness.core.util.formatting import format_count, shorten
 
 MAX_VALUE_CHARS = 90

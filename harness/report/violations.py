@@ -11,9 +11,9 @@ from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE, describ
 from splitbrain.harness.check.final_reads.final_wait import get_expired_limit_s
 from splitbrain.harness.check.interface.inside import INSIDE_TYPES
 from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED, FaultCost
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Loss, Reason
 from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, has_several_candidates, needs_no_fault
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_occasion

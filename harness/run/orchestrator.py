@@ -20,9 +20,12 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
-from splitbrain.harness.clusters.logins import await_logins
-from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.behind import list_application_nodes, qualify_options
+from splitbrain.harness.clusters.survey.logins import await_logins
+from splitbrain.harness.core.decisions.aliases import format_exclusions
+from splitbrain.harness.core.decisions.behind import list_application_nodes, qualify_options
+from splitbrain.harness.core.decisions.node_roles import get_non_target_nodes, make_target_site
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes as serving_nodes
+from splitbrain.harness.core.decisions.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import Figures, HostLost, LeftBehind, NodesApart, NotRemoved, Versions
@@ -31,21 +34,18 @@ from splitbrain.harness.core.events.faults import Traced, TracedStartFailed
 from splitbrain.harness.core.events.load import ClientsConfigured
 from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered
 from splitbrain.harness.core.events.run import Interrupted, RunLost, Warned
-from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
-from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
-from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
 from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.core.verdicts.service import get_recovery_allowance_s
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.planning.steps import read_steps

@@ -19,9 +19,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.core.settings.durations import parse_seconds
 from splitbrain.harness.store.assessment import EPISODES, Acceptance
 from splitbrain.harness.store.toml_file import load_toml
 

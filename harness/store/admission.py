@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.core.addressing import Addressing
-from splitbrain.harness.core.coordination import Coordination
-from splitbrain.harness.core.hazards import Hazards
-from splitbrain.harness.core.node_roles import Topology
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.decisions.node_roles import Topology
+from splitbrain.harness.core.records.addressing import Addressing
+from splitbrain.harness.core.records.coordination import Coordination
 
 
 class Admission(msgspec.Struct, frozen=True):

@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.records import Records, read_records
 
 ASSERTIONS_FILE = "assertions.jsonl"

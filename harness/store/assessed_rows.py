@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.fixes import Fix, Override
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.fixes import Fix, Override
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.assessment import AssessedService, Part
 
 

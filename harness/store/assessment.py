@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.fixes import Override
+from splitbrain.harness.core.verdicts.fixes import Override
 from splitbrain.harness.store.files import is_regular_file, list_regular_files, read_regular_file, replace_file
 
 ASSESSMENT_FILE, PARTS_FOLDER = "assessment.json", "parts"

@@ -7,11 +7,11 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.decisions.sweep import Coverage
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import FILE_CALLS, CallPattern, Point, describe_call
-from splitbrain.harness.core.rulings import Ruling
-from splitbrain.harness.core.sweep import Coverage
-from splitbrain.harness.core.verdict import SCHEMA_VERSION, Reason, Valid
+from splitbrain.harness.core.verdicts.rulings import Ruling
+from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION, Reason, Valid
 
 LOG_FILE = "crashes.json"  # in the folder of the sweep's run
 SCENE_FILE, CRASHED_ARCHIVE = "crash.json", "crashed.tar.gz"  # in the folder of a run with one crash: its `Scene`, and its node's files

@@ -16,7 +16,7 @@ from splitbrain.harness.core.events.base import Damaged, Emit, Event
 from splitbrain.harness.core.events.codec import StoredEvent, decode_event, encode_event, mask_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import PhaseBegan, Started
-from splitbrain.harness.core.masking import may_hold_secret
+from splitbrain.harness.core.secrets.masking import may_hold_secret
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 

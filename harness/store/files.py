@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from splitbrain.harness.core.masking import mask_command, mask_json, mask_output
+from splitbrain.harness.core.secrets.masking import mask_command, mask_json, mask_output
 from splitbrain.harness.core.util.atomic_file import write_atomically
 
 BLOCK_BYTES = 1 << 20

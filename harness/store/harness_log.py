@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 
 
 class _MaskingFormatter(logging.Formatter):

@@ -14,8 +14,8 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.masking import mask_data, mask_value, may_hold_secret
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.secrets.masking import mask_data, mask_value, may_hold_secret
 
 
 class NotJson(UsageError):

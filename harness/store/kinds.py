@@ -44,16 +44,16 @@ SCENARIO_RUN = RunKind(
     "a run of application scenarios",
     checker="scenarios",
     faults="at each message",
-    check="splitbrain.harness.check.scenarios.verdict:check_stored_trials",
-    outline="splitbrain.harness.report.scenarios.outline:outline_scenario_run",
+    check="splitbrain.harness.apps.verdict.verdict:check_stored_trials",
+    outline="splitbrain.harness.apps.report.outline:outline_scenario_run",
 )
 CRASH_SWEEP = RunKind(
     "a sweep of crash points",
     checker="crash-points",
     faults="at each crash point",
-    check="splitbrain.harness.check.crash_sweep:check_sweep",
-    outline="splitbrain.harness.report.crash_sweep:outline_sweep",
-    conductor="splitbrain.harness.run.crashes.conductor:conduct_crashes",
+    check="splitbrain.harness.sweeps.verdict:check_sweep",
+    outline="splitbrain.harness.sweeps.report:outline_sweep",
+    conductor="splitbrain.harness.sweeps.crashes.conductor:conduct_crashes",
 )
 FEATURE_KINDS = (SCENARIO_RUN, CRASH_SWEEP)
 

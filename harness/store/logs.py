@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
 SERVICE_LOG = "service.log"

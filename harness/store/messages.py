@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.message import encode, is_client, parse_head
+from splitbrain.harness.core.secrets.masking import mask_urls
 
 MESSAGES_FILE = "messages.jsonl"
 MAX_BODY_BYTES, MAX_FILE_BYTES = 4096, 1 << 28

@@ -21,16 +21,16 @@ from typing import Any, Literal
 import msgspec
 import tomli_w
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import add_override_file, format_project, join_compose_files, split_compose_files
-from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import list_failure_names
-from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
-from splitbrain.harness.core.registry import Untrusted, split_file
-from splitbrain.harness.core.urls import strip_credentials
+from splitbrain.harness.core.secrets.masking import mask_command
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import add_override_file, format_project, join_compose_files, split_compose_files
+from splitbrain.harness.core.settings.durations import LIMITS
+from splitbrain.harness.core.settings.registry import Untrusted, split_file
+from splitbrain.harness.core.settings.urls import strip_credentials
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.toml_file import load_toml
@@ -75,7 +75,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     workload_options: dict[str, Any] = {}
     # "extended" is the load of the default faults (harness/run/planning/default_load.py).
     # "legacy" is that of a plan that an earlier release stored.
-    # "row" is that of a row of an assessment, with reads beside it (harness/core/row_events.py).
+    # "row" is that of a row of an assessment, with reads beside it (harness/core/records/row_events.py).
     load_style: Literal["", "extended", "legacy", "row"] = ""
     compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
     compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`

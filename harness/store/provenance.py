@@ -15,8 +15,8 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.masking import mask_command, mask_option
-from splitbrain.harness.core.registry import split_file
+from splitbrain.harness.core.secrets.masking import mask_command, mask_option
+from splitbrain.harness.core.settings.registry import split_file
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, map_copy_paths, map_file_names, read_plan
 from splitbrain.harness.store.trust import record_run

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.behind import (
+from splitbrain.harness.core.decisions.behind import (
     AUTO,
     DATABASE_OPTION,
     NONE,
@@ -20,10 +20,15 @@ from splitbrain.harness.core.behind import (
     select_database_options,
     select_own_options,
 )
+from splitbrain.harness.core.decisions.target_loading import (
+    REMOVED_MEMBERS,
+    create_target_for_urls,
+    format_target_options,
+    load_target_class,
+    read_target_options,
+)
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators.spare_clients import count_spare_clients
-from splitbrain.harness.core.masking import MASK, find_passwords, register_secrets
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import (
     Bank,
     InteractiveTransactions,
@@ -40,15 +45,10 @@ from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
-from splitbrain.harness.core.registry import find, is_registered, list_registered
-from splitbrain.harness.core.target_loading import (
-    REMOVED_MEMBERS,
-    create_target_for_urls,
-    format_target_options,
-    load_target_class,
-    read_target_options,
-)
-from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.secrets.masking import MASK, find_passwords, register_secrets
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find, is_registered, list_registered
+from splitbrain.harness.core.settings.urls import URL_CLUSTER
 from splitbrain.harness.core.util.removed_members import reject_removed_members
 from splitbrain.harness.store.plan import Plan
 

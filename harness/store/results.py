@@ -11,13 +11,13 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.checker_rulings import apply_decision, list_rulings
 from splitbrain.harness.core.errors import summarize_error
-from splitbrain.harness.core.fault_costs import FaultCost
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.reach import Unreached
-from splitbrain.harness.core.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide
-from splitbrain.harness.core.verdict import (
+from splitbrain.harness.core.records.reach import Unreached
+from splitbrain.harness.core.verdicts.checker_rulings import apply_decision, list_rulings
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide
+from splitbrain.harness.core.verdicts.verdict import (
     SCHEMA_VERSION,
     Anomaly,
     AtEnd,

@@ -14,11 +14,11 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.registry import Untrusted, UntrustedCodeError, find, is_registered, split_file
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.settings.registry import Untrusted, UntrustedCodeError, find, is_registered, split_file
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.plan import Plan, locate_name
 from splitbrain.harness.store.provenance import make_relative

@@ -11,9 +11,9 @@ from typing import Any, Literal
 
 import msgspec
 
+from splitbrain.harness.core.decisions.sweep import Coverage
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_urls, mask_value
-from splitbrain.harness.core.sweep import Coverage
+from splitbrain.harness.core.secrets.masking import mask_urls, mask_value
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.kinds import TRIALS_FILE
 
@@ -309,7 +309,7 @@ class Recorded(msgspec.Struct):
     groups     the requests that write
     only       the one finding that was asked for
     unplanned  how many requests and pairs were not yet taken up
-    scope      which kinds of trial were asked for (check/scenarios/scope.py)
+    scope      which kinds of trial were asked for (apps/verdict/scope.py)
     shard      such as "2/3", if other jobs test the `elsewhere` other requests and pairs
     estimated_s  scope -> how long its trials were expected to take
     """
@@ -335,7 +335,7 @@ class TrialLog(msgspec.Struct):
     background  what changed while no request was sent
     unseen     why some of the project's data could not be observed at all
     missed     `service` or `service table` -> why some changes were missed there, although the service was observed
-    recorded   set if the scenarios were made from recorded requests (harness/recording/)
+    recorded   set if the scenarios were made from recorded requests (harness/apps/recording/)
     unrestored_run  the run's id, for `heal`, if the user's data has not been put back
     uses       how the application reads the tables that change
     data       the user's patterns of tables and columns in which every difference counts

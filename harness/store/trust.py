@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util.state_folder import is_private, list_state_folders, prepare_state_folder
 from splitbrain.harness.store.files import read_regular_file, replace_file
 

@@ -22,10 +22,10 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.compiled.policy import make_command_environment
-from splitbrain.harness.core.compose_option import PROJECT_NAME, join_compose_files, split_compose_files
-from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
-from splitbrain.harness.core.registry import ALLOW_CODE
+from splitbrain.harness.core.settings.compose_option import PROJECT_NAME, join_compose_files, split_compose_files
+from splitbrain.harness.core.settings.durations import check_limits
+from splitbrain.harness.core.settings.registry import ALLOW_CODE
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.report.kinds import make_report

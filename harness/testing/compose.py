@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util.deadlines import Deadline
 
@@ -92,8 +92,8 @@ class ComposeProjects:
 
 def _await_project(name: str) -> str:
     """Wait until each container is healthy, runs without a health check, or has exited with 0. Return the problem, or ""."""
-    from splitbrain.harness.clusters.docker.engine import Engine
-    from splitbrain.harness.clusters.docker.watch import read_last_line
+    from splitbrain.harness.clusters.docker.engine.engine import Engine
+    from splitbrain.harness.clusters.docker.nodes.watch import read_last_line
 
     filters, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_TIMEOUT_S)
     with contextlib.closing(Engine()) as engine, engine.translate_errors(f"waiting for the compose project {name}"):

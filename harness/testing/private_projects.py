@@ -14,11 +14,11 @@ import yaml
 from docker.errors import APIError
 from docker.utils import parse_repository_tag
 
-from splitbrain.harness.clusters.docker.copies.binds import ENGINE_PATHS, is_within, list_binds
-from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
-from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.model import Model
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.isolation.binds import ENGINE_PATHS, is_within, list_binds
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.testing.compose import ComposeProjects
 

@@ -79,7 +79,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Count the runs without a verdict, also in tests that passed. On GitHub Actions, annotate each test that failed with a verdict."""
     runs = [run for reports in terminalreporter.stats.values() for report in reports for run in getattr(report, RUNS_ATTRIBUTE, ())]
     if any(runs):
-        from splitbrain.harness.core.undecided import Undecided, describe_undecided
+        from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 
         terminalreporter.write_line(describe_undecided([Undecided(*run) for run in runs if run], len(runs), "Splitbrain run"))
     if "GITHUB_ACTIONS" not in os.environ:
@@ -157,7 +157,7 @@ def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | 
 
 def _resolve_compose(compose: Any, folders: Sequence[Path]) -> Any:
     """Resolve a Compose file or folder, or each of several. A project's name stays, even if a file has it too."""
-    from splitbrain.harness.core.compose_option import split_compose_files
+    from splitbrain.harness.core.settings.compose_option import split_compose_files
 
     if isinstance(compose, list | tuple):
         return [_resolve_compose(each, folders) for each in compose]

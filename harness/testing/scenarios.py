@@ -12,15 +12,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core import defaults
+from splitbrain.harness.apps.scenarios.campaign import Settings
+from splitbrain.harness.apps.scenarios.file import validate_suite
+from splitbrain.harness.apps.scenarios.runs import ScenarioRun, confirm_running_application
+from splitbrain.harness.apps.scenarios.scenario import DEFAULT_WITHIN_S, Scenario, Step, Suite
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.preparation.project_files import settle_project_files
-from splitbrain.harness.scenarios.campaign import Settings
-from splitbrain.harness.scenarios.file import validate_suite
-from splitbrain.harness.scenarios.runs import ScenarioRun, confirm_running_application
-from splitbrain.harness.scenarios.scenario import DEFAULT_WITHIN_S, Scenario, Step, Suite
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.testing.calls import Judged, format_compose, print_message
 
@@ -90,8 +90,8 @@ def _provide_copy(plan: Plan) -> Iterator[Plan]:
     if not plan.compose_files:
         yield plan
         return
+    from splitbrain.harness.clusters.docker.copies.isolation.user_commands import export_variables
     from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
-    from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
 
     with open_copy(plan.copy_source, print_message) as copy, export_variables(copy.environment):
         yield replace(plan, copy=copy)

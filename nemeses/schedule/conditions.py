@@ -24,12 +24,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.core.aliases import Aliases, resolve_name
-from splitbrain.harness.core.coordination import ROW_DECIDED
+from splitbrain.harness.core.decisions.aliases import Aliases, resolve_name
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.nemesis.schedule import SNAPSHOT_TAKEN
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.protocols.points import Point, RareCall
-from splitbrain.harness.core.protocols.schedule import SNAPSHOT_TAKEN
+from splitbrain.harness.core.records.coordination import ROW_DECIDED
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
 ANY_OPERATION = "ops"

@@ -18,15 +18,15 @@ import msgspec
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.faults import FaultRequest, IdleLine
-from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.generators import any_of
+from splitbrain.harness.core.nemesis.fault import Fault, View, load_fault_class
+from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
+from splitbrain.harness.core.nemesis.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.protocols.conditions import FaultCondition
-from splitbrain.harness.core.protocols.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, OPTIONAL_POINT_EFFECT, SYNC_CALLS, list_point_effects
-from splitbrain.harness.core.protocols.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
+from splitbrain.harness.core.records.conditions import FaultCondition
+from splitbrain.harness.core.settings.options import get_options
 from splitbrain.harness.store.named_faults import list_named_faults, list_withheld_faults
 from splitbrain.harness.store.plan import ANY_FAULT
 from splitbrain.nemeses.schedule import blackout

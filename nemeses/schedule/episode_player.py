@@ -19,10 +19,10 @@ from itertools import count
 from random import Random
 from typing import NamedTuple
 
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded
+from splitbrain.harness.core.nemesis.schedule import EpisodeStage
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.protocols.schedule import EpisodeStage
+from splitbrain.harness.core.settings import defaults
 from splitbrain.nemeses.schedule.episode_generator import DISARMED_FACT, EPISODE_FACT, Cue
 from splitbrain.nemeses.schedule.episodes import Episode, iterate_round
 from splitbrain.nemeses.schedule.generator import schedule_generator

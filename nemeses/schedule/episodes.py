@@ -21,11 +21,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import is_deadline, parse_seconds
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster
-from splitbrain.harness.core.reach import REINSTALL_STEP
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster
+from splitbrain.harness.core.records.reach import REINSTALL_STEP
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import is_deadline, parse_seconds
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 

@@ -17,7 +17,7 @@ from random import Random
 
 import msgspec
 
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
 from splitbrain.nemeses.schedule.parameters import parse_parameters

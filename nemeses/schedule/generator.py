@@ -21,8 +21,8 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
+from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED
 from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
-from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED
 from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent
 from splitbrain.nemeses.schedule.line import Line
 

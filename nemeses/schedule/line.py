@@ -17,13 +17,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.aliases import Aliases
-from splitbrain.harness.core.durations import CAP_SEPARATOR, LIMITS, is_deadline, parse_seconds
+from splitbrain.harness.core.decisions.aliases import Aliases
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
+from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED
 from splitbrain.harness.core.protocols.points import RareCall
-from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED
+from splitbrain.harness.core.settings.durations import CAP_SEPARATOR, LIMITS, is_deadline, parse_seconds
+from splitbrain.harness.core.settings.options import get_options
 from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, PointCondition, ScheduleEvent, parse_condition
 from splitbrain.nemeses.schedule.parameters import canonicalize_parameter, check_selection, parse_parameters

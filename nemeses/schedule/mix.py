@@ -28,9 +28,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS as BETWEEN_NODES
+from splitbrain.harness.core.settings.durations import parse_seconds
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, normalize_fault_name, read_line
 from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
 from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_range

@@ -28,11 +28,11 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.aliases import Aliases, normalize_name, resolve_name
+from splitbrain.harness.core.decisions.aliases import Aliases, normalize_name, resolve_name
+from splitbrain.harness.core.decisions.node_roles import list_data_nodes
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.node_roles import list_data_nodes
-from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.nemeses.shared.partition_shapes import majority

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.core.protocols.conditions import Failover
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
+from splitbrain.harness.core.records.conditions import Failover
 
 OPENING_SELECTOR = "primary-or-one"
 ELECTIONS = 2  # allow for two, because the first may end without a winner

@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients, is_client_group, node_of_clients
-from splitbrain.harness.core.aliases import Aliases, resolve_name
+from splitbrain.harness.core.decisions.aliases import Aliases, resolve_name
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option, get_options
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
+from splitbrain.harness.core.settings.options import Option, get_options
 from splitbrain.nemeses.schedule.random_values import (
     OneOf,
     ValueRange,

@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import LostError, Unsupported
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, Op
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import Hit, RareCall, describe_place, format_point
 from splitbrain.nemeses.schedule.conditions import PointCondition, ScheduleEvent

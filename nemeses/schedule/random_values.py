@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.durations import CAP_SEPARATOR, parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings.durations import CAP_SEPARATOR, parse_seconds
 
 RANGE_SEPARATOR = ".."
 NUMBER_CHARS = "+-.0123456789"

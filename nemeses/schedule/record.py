@@ -11,10 +11,10 @@ from typing import Any
 
 from splitbrain.harness.check.timeline.intervals import has_killed_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
-from splitbrain.harness.core.durations import LIMITS, format_time, parse_seconds
+from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.settings.durations import LIMITS, format_time, parse_seconds
+from splitbrain.harness.core.settings.options import get_options
 
 
 def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault], named: Collection[str] | None = None) -> str:

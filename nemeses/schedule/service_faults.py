@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from random import Random
 
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.nemeses.schedule.expand import ACTIVE_FRACTION, FIRST_START_S, MIN_DURATION_S
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.parameters import parse_parameters

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 NO_MECHANISM = "this cluster does not support it"

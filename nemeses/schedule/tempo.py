@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from splitbrain.harness.check.timeline.stalls import has_tried_stall
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.service import is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 
 DEPOSING_FAULTS = ("partition", "kill", "pause", "power")
 PRIMARY_SELECTORS = ("primary", "primary-or-one")

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule.blackout import RESTART_S
 from splitbrain.nemeses.schedule.line import Line
 

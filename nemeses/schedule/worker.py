@@ -16,10 +16,10 @@ import msgspec
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
-from splitbrain.harness.core.fault_gate import Clearance
+from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
+from splitbrain.harness.core.nemesis.fault_gate import Clearance
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
 from splitbrain.harness.core.protocols.impact import IMPACT_FIELD
 from splitbrain.harness.core.util.deadlines import scale_limit

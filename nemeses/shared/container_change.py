@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.decisions.node_roles import list_data_nodes
 from splitbrain.harness.core.events.cluster import Basis
-from splitbrain.harness.core.node_roles import list_data_nodes
+from splitbrain.harness.core.nemesis.fault import Outcome, Running
 from splitbrain.harness.core.protocols.containers import Container, Launch
-from splitbrain.harness.core.protocols.fault import Outcome, Running
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import Replacement, choose_basis
 from splitbrain.harness.core.protocols.shards import list_shards

@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.nemesis.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.shared.outcomes import verify_or_skip
 
 DAMAGE_OPTIONS = {

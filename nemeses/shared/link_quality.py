@@ -11,9 +11,9 @@ from random import Random
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.nemesis.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.outcomes import proved
 

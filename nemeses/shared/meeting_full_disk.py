@@ -13,7 +13,7 @@ from pathlib import Path
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook

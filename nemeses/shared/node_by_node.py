@@ -13,10 +13,10 @@ from itertools import chain
 from typing import Any
 
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.nemesis.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, PlaneDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util import clock
 from splitbrain.nemeses.schedule.node_selectors import MAX_PRIMARY_WAIT_S, NoNodesSelected, find_primaries
 

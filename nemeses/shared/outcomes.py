@@ -5,7 +5,7 @@ A fault that could not be verified is undone at once, so that no partly injected
 
 from __future__ import annotations
 
-from splitbrain.harness.core.protocols.fault import Outcome
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
-from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.decisions.node_roles import make_target_site
+from splitbrain.harness.core.decisions.readiness import start_ready_timeout
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.restarts import Restarter, Sighting
-from splitbrain.harness.core.readiness import start_ready_timeout
-from splitbrain.harness.core.restarts import KILLED_CODE, Absentee, Boot, Fate, Host
+from splitbrain.harness.core.records.restarts import KILLED_CODE, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 

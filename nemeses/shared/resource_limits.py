@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-from splitbrain.harness.core.protocols.fault import Outcome
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved
 

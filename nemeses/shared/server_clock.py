@@ -6,7 +6,7 @@ import asyncio
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, PlaneDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
 

@@ -15,13 +15,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target_records import SettingsReport
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.consul import detect, fixes, preflight, start
 from splitbrain.targets.consul.client import ConsulClient

@@ -17,7 +17,7 @@ import urllib3
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.urls import SERVER_NAME
+from splitbrain.harness.core.settings.urls import SERVER_NAME
 from splitbrain.harness.core.util.install import install_hint, uninstall_hint
 from splitbrain.harness.core.util.user_code import call_in_thread
 from splitbrain.targets.database import import_library

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.targets.consul.connection import PORT
 
 TLS_PORT = 8501

@@ -20,12 +20,12 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.database import REQUEST_ERRORS, opening
 from splitbrain.targets.embedded.client import PORT, HostClient, build_client_class, list_workloads
 from splitbrain.targets.embedded.description import DOCS_PAGE, Description, describe_store

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.registry import split_file
+from splitbrain.harness.core.settings.registry import split_file
 from splitbrain.targets.program.client import DESCRIBE_REQUEST, DESCRIBE_TIMEOUT_S, parse_answer
 from splitbrain.targets.program.process import run_one_request
 

@@ -20,7 +20,6 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction
@@ -30,6 +29,7 @@ from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target_records import Limitations
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
 from splitbrain.targets.etcd import attached, fixes, full_disk
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient

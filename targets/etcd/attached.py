@@ -18,7 +18,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, OfferedLogin, Survey, find_option_value
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names

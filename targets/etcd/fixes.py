@@ -9,8 +9,8 @@ import contextlib
 import re
 from collections.abc import Mapping
 
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.etcd.client import EtcdClient
 

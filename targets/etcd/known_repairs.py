@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.core.protocols.repairs import FULL_DISK, Repair
+from splitbrain.harness.core.verdicts.fixes import Change
 
 REPAIRS = (
     Repair(

@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Leaders
 from splitbrain.harness.core.protocols.target_records import SettingsReport
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import Database
 from splitbrain.targets.kafka import detect
 from splitbrain.targets.kafka.options import CLIENT_PORT, OPTIONS

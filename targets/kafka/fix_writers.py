@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.verdicts.fix_steps import Step
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import Service
 from splitbrain.harness.run.overrides.writers import FixWriter

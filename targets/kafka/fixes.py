@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.site import Site
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.kafka.detect import DEFAULT_FACTOR, UNCLEAN_ELECTION, get_setting
 from splitbrain.targets.kafka.options import USUAL_REPLICAS
 from splitbrain.targets.kafka.properties import Properties

@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, SetupError
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.kafka import fixes, preflight, run_objects, topology
 from splitbrain.targets.kafka.admin import read_topic_configs
 from splitbrain.targets.kafka.brokers import identify_broker, list_brokers

@@ -22,12 +22,12 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.message import is_client
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
 from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork

@@ -16,7 +16,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
@@ -24,7 +23,8 @@ from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import Limitations
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
 from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, start, tables, topology

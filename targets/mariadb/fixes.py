@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping
 import msgspec
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Change, Mechanism, Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Change, Mechanism, Risk
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.mariadb import topology
 from splitbrain.targets.mariadb.group import read_member

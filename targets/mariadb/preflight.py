@@ -12,12 +12,12 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.decisions.retries import format_retry_hint
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError, is_denied
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.harness.core.retries import format_retry_hint
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_as_subject, display_name, display_names, serving_nodes
 from splitbrain.targets.mariadb import layout

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url, parse_host
+from splitbrain.harness.core.settings.urls import Server, Url, parse_host
 from splitbrain.targets.mariadb.connection import PORT
 from splitbrain.targets.mariadb.url_parameters import read_parameters
 

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.url_dialects import JDBC, fold_name
-from splitbrain.harness.core.urls import Url, read_switch
+from splitbrain.harness.core.settings.url_dialects import JDBC, fold_name
+from splitbrain.harness.core.settings.urls import Url, read_switch
 
 OWN = ("user", "password", "database", "socket", "ssl-mode", "ssl-ca", "ssl-cert", "ssl-key", "ssl-verify-server-cert")
 RENAMED = {

@@ -17,7 +17,6 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
@@ -26,7 +25,8 @@ from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import (
     IMAGE_OPTION,

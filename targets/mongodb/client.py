@@ -21,10 +21,10 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.decisions.role_poll import record_role_answers
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.role_poll import record_role_answers
 from splitbrain.targets.mongodb import collection, topology
 from splitbrain.targets.mongodb.connection import ABORTED_CODES, ARBITER, DUPLICATE_KEY, ROUTER, STANDALONE, MongoConnection, Refused
 

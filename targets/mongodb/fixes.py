@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
 from splitbrain.targets.mongodb import concerns, topology

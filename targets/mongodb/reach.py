@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.mongodb import collection, concerns
 from splitbrain.targets.mongodb.connection import STANDALONE, MongoConnection, ask_if_allowed

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.targets.mongodb.connection import PORT
 
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-1", "MONGODB-X509", "PLAIN")

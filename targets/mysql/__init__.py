@@ -15,11 +15,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.promise import Promise, select_promise
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Site
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.database import IMAGE_OPTION, choose_recipe, import_library
 from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb.group import FAILURE_DETECTION_S

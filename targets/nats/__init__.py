@@ -16,14 +16,14 @@ from functools import partial
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, Database, find_run_ids
 from splitbrain.targets.nats import detect, fixes, full_disk, preflight, start, streams, topology

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.nats import start, streams, topology

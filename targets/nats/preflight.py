@@ -17,7 +17,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, NoStorageError,
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count, format_name_list
 from splitbrain.targets.database import display_name, serving_nodes

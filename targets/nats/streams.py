@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.site import Site
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.nats.connection import NS_PER_S, NatsConnection, Refused
 

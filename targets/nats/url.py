@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.targets.nats.topology import PORT
 
 VARIABLES = {

@@ -14,13 +14,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
-from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, serving_nodes
 from splitbrain.targets.opensearch import detect, fixes, index_settings, limits, preflight, start, topology

@@ -19,7 +19,7 @@ from urllib.parse import quote
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Counter, ErrorTable, Ext
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.targets.opensearch.connection import Rejected, SearchConnection
 from splitbrain.targets.opensearch.topology import MAX_SET_SIZE, index_name
 

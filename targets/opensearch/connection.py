@@ -20,7 +20,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.urls import SERVER_NAME, is_by_url
+from splitbrain.harness.core.settings.urls import SERVER_NAME, is_by_url
 from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import build_context, uses_tls
 

@@ -5,8 +5,8 @@ A run creates its index with an explicit durability, which overrides the cluster
 
 from __future__ import annotations
 
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Risk
 
 ASYNC_TRANSLOG = Risk(
     ("crash",),

@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.error_words import name_error
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.private_targets import Quorum, TeachingStore
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target_records import Limitations
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.order_service.app.database import RedisError
 from splitbrain.targets.order_service.client import DatabaseClient, OrderClient
 from splitbrain.targets.order_service.patterns import OPTIONS, pattern_config

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 
 Options = Mapping[str, Any]
 Settings = dict[str, Any]

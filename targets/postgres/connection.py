@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 from splitbrain.harness.clusters.clients.redirect import divert_address
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.entry_point import may_share_sessions
-from splitbrain.harness.core.urls import SERVER_NAME, is_by_url
+from splitbrain.harness.core.settings.urls import SERVER_NAME, is_by_url
 from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import get_tls_files, uses_tls
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.verdicts.fix_steps import Step
 from splitbrain.harness.run.overrides.flags import Flags
 from splitbrain.harness.run.overrides.services import Service
 from splitbrain.harness.run.overrides.writers import FixWriter

@@ -11,9 +11,9 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.database import require_primaries, serving_nodes
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget

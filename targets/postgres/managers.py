@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.site import Access, Site
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, serving_nodes
 from splitbrain.targets.postgres import auto_failover, patroni, repmgr

@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.primaries import Diagnosis
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.targets.announced_addresses import explain_outside_hosts
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.http_get import get_json_object

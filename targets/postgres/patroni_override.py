@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import yaml
 
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.preludes import WRITABLE_FOLDER, add_config, add_prelude, can_write_files, format_writing
 from splitbrain.harness.run.overrides.scripts import set_command

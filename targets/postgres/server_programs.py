@@ -12,7 +12,7 @@ import yaml
 from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import find_option_value
 from splitbrain.harness.core.protocols.server_programs import OutsideManager, RunningContainer, ServerProgram
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
 
 DATA_FOLDER = "/var/lib/postgresql"
 YAML_ARGUMENT = re.compile(r"[^\s-]\S*\.ya?ml")

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.url_dialects import JDBC
-from splitbrain.harness.core.urls import SERVER_NAME, Server, Url, parse_host
+from splitbrain.harness.core.settings.url_dialects import JDBC
+from splitbrain.harness.core.settings.urls import SERVER_NAME, Server, Url, parse_host
 from splitbrain.targets.postgres import url_parameters
 from splitbrain.targets.postgres.connection import PORT, load_library
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.url_dialects import JDBC
-from splitbrain.harness.core.urls import Url, read_switch
+from splitbrain.harness.core.settings.url_dialects import JDBC
+from splitbrain.harness.core.settings.urls import Url, read_switch
 
 TLS_PARAMETERS = ("ssl", "sslfactory", "sslaccept")
 SCHEMA_PARAMETERS = ("schema", "currentSchema", "search_path", "schema_search_path")

@@ -12,10 +12,10 @@ import re
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Unsupported
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.postgres import patroni, topology
 from splitbrain.targets.postgres.connection import PostgresConnection
 

@@ -14,14 +14,14 @@ import os.path
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.durations import AssumedSeconds
+from splitbrain.harness.core.decisions.primary_support import NoPrimary
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import NotLeader, SetupError, UsageError
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings.durations import AssumedSeconds
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.program.client import DOCS_PAGE, PRIMARY, READY, ProgramClient, build_client_class, try_behind_gate
 from splitbrain.targets.program.status import RoleClients, ask_status
 

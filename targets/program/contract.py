@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
-from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.clusters.survey.client_site import site_at_addresses
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Result, client_of
 from splitbrain.harness.core.protocols.site import Access

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from splitbrain.harness.clusters.fault_relay import FaultRelay, Streams
+from splitbrain.harness.clusters.relays.fault_relay import FaultRelay, Streams
 
 BREAK_DELAY_S = 0.2  # between forwarding a request and breaking the connection, so that all its parts arrive
 REQUESTS, RESPONSES = ("client", "node"), ("node", "client")

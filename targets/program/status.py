@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 
+from splitbrain.harness.core.decisions.role_poll import extend_role_timeout, note_role_answer
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.program.client import PRIMARY, ProgramClient
 

@@ -20,13 +20,13 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.private_targets import Quorum, TeachingStore
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target_records import Limitations
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.quorum_runtime import program_files, start_command
 from splitbrain.targets.quorum_runtime.levels import nodes_for_key, replicas_for_level
 from splitbrain.targets.quorum_runtime.ring import Ring

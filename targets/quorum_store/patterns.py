@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.quorum_store.client import (
     AbdClient,
     CausalClient,

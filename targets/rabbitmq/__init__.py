@@ -14,10 +14,8 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.decisions.primary_support import NoPrimary
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
@@ -25,8 +23,10 @@ from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, build_snapshot_option, serving_nodes
 from splitbrain.targets.rabbitmq import detect, fixes, full_disk, limits, preflight, project_queues, start, topology
 from splitbrain.targets.rabbitmq.client import QUEUE_TYPES, Publisher, QueueRegistry, RabbitClient

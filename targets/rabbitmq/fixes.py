@@ -10,7 +10,7 @@ import re
 
 import msgspec
 
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.rabbitmq.project_queues import has_mirroring
 
 UNSYNCED_SINCE = (3, 13)  # from 4.0 no message is synced, and before that a small one is, by default

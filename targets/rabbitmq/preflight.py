@@ -23,7 +23,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.harness.core.urls import SERVER_NAME, Server, is_by_url
+from splitbrain.harness.core.settings.urls import SERVER_NAME, Server, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.http_request import send_request
 from splitbrain.targets.database import display_name, display_names, serving_nodes

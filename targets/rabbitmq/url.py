@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.targets.rabbitmq.topology import PORT
 
 TLS_PORT = 5671

@@ -14,8 +14,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
@@ -25,9 +23,11 @@ from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target_records import Limitations
-from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import (
     PASSWORD_OPTION,
     TIDY_TIMEOUT_S,

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import build_context, get_tls_files, uses_tls
 

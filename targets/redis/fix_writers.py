@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
-from splitbrain.harness.core.fix_steps import START_ARGUMENTS, Step
+from splitbrain.harness.core.verdicts.fix_steps import START_ARGUMENTS, Step
 from splitbrain.harness.run.overrides.flags import Flags
 from splitbrain.harness.run.overrides.preludes import add_prelude
 from splitbrain.harness.run.overrides.services import Service

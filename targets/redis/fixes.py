@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Change, Risk
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.check.remedies import addresses
-from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.core.protocols.repairs import FULL_DISK, RESTART, TORN_FILE, Repair
+from splitbrain.harness.core.verdicts.fixes import Change
 
 REPAIRS = (
     Repair(  # https://github.com/redis/redis/issues/5177

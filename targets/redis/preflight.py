@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, display_name, display_names, opening, serving_nodes
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint

@@ -14,14 +14,14 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.primaries import Diagnosis
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.targets.announced_addresses import explain_outside_hosts
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.redis.connection import RedisConnection

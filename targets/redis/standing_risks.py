@@ -9,9 +9,9 @@ from __future__ import annotations
 import ipaddress
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.memory_limit import MIB, MemoryBudget
 from splitbrain.targets.redis import topology

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.url_dialects import UNIX
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.url_dialects import UNIX
+from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.targets.database import first_env
 from splitbrain.targets.redis.topology import PORT
 

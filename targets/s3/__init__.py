@@ -15,14 +15,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.target_records import Limitations
-from splitbrain.harness.core.urls import Server, Url, is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, TIDY_TIMEOUT_S, Database, choose_recipe, display_name
 from splitbrain.targets.s3 import detect, full_disk, objects, preflight, start

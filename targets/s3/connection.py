@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.urls import Server, is_by_url
+from splitbrain.harness.core.settings.urls import Server, is_by_url
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.core.util.user_code import call_in_thread
 from splitbrain.targets.database import import_library

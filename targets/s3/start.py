@@ -10,7 +10,7 @@ import shlex
 
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node, Site
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 from splitbrain.targets.s3.connection import PORT
 
 ROLES = ("storage", "filer", "gateway")

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.urls import Server, Url, parse_url
+from splitbrain.harness.core.settings.urls import Server, Url, parse_url
 from splitbrain.targets.database import first_env
 from splitbrain.targets.s3.connection import load_library
 

@@ -22,11 +22,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction, Result
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.database import display_name, require_primaries
 from splitbrain.targets.sql import objects
 from splitbrain.targets.sql.objects import Rows, SqlObjects

@@ -11,16 +11,16 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.decisions.readiness import has_default_timeout
+from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.subject import SqlCatalog
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL
-from splitbrain.harness.core.readiness import has_default_timeout
-from splitbrain.harness.core.retries import compute_retry_wait_s
-from splitbrain.harness.core.urls import is_by_url
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.targets.database import REQUEST_ERRORS, Database, display_name
 from splitbrain.targets.sql.balancing import happens_in_any_session, reads_on_replica, splits_transaction
 from splitbrain.targets.sql.client import CREATE_TIMEOUT_S, ISOLATION_LEVELS, SqlClient, add_table_prefix

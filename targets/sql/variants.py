@@ -14,9 +14,9 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.generators.rng import Dice
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.varied_sql import FIXED, RANDOM, SQL, DrawnSql
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.sql.statements import Dialect, build_statements
 
 # The first variant of each of these four groups is its default: it is used if a run names none of the group.

@@ -26,13 +26,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENT_FAULTS
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.core.decisions.hazards import assume_data
+from splitbrain.harness.core.decisions.primary_support import NoPrimary
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
-from splitbrain.harness.core.fault_gate import load_faults
-from splitbrain.harness.core.hazards import assume_data
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.primary_support import NoPrimary
+from splitbrain.harness.core.nemesis.fault_gate import load_faults
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import DiskRequest
@@ -41,10 +41,10 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Target, get_failover_time
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.scenarios.templates import HttpTemplate
+from splitbrain.harness.steps.templates import HttpTemplate
 from splitbrain.targets.system_file.client import CasFileClient, FileClient
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.file import DOCS_PAGE, SystemFile, read_system_file

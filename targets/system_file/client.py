@@ -8,7 +8,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.op import DOUBTFUL_REPLY
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.write_samples import IS_SAMPLING
+from splitbrain.harness.core.records.write_samples import IS_SAMPLING
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.listing import Listing
 from splitbrain.targets.system_file.replies import CONFLICT, MISSING, OK, to_number

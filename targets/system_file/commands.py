@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Indefinite, SplitbrainError
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.scenarios.templates import Lookup, StepError, fill_text
+from splitbrain.harness.steps.templates import Lookup, StepError, fill_text
 from splitbrain.targets.system_file.placeholders import list_names
 from splitbrain.targets.system_file.replies import Reply
 

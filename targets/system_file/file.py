@@ -10,13 +10,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.durations import AssumedSeconds, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.durations import AssumedSeconds, parse_seconds
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.scenarios.bodies import check_files
-from splitbrain.harness.scenarios.templates import MAX_FILE_BYTES, HttpTemplate, StepError
+from splitbrain.harness.steps.bodies import check_files
+from splitbrain.harness.steps.templates import MAX_FILE_BYTES, HttpTemplate, StepError
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.item_defaults import add_defaults

@@ -6,7 +6,7 @@ import json
 from typing import Any
 from urllib.parse import parse_qsl
 
-from splitbrain.harness.scenarios.templates import HttpTemplate, fill_json, fill_text
+from splitbrain.harness.steps.templates import HttpTemplate, fill_json, fill_text
 from splitbrain.targets.system_file.replies import Extractor
 from splitbrain.targets.system_file.steps import Step
 

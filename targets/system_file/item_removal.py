@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.scenarios.templates import HttpTemplate
+from splitbrain.harness.steps.templates import HttpTemplate
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import OK, ItemId
 from splitbrain.targets.system_file.runner import UndeclaredReply, UnreadableReply

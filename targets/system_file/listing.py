@@ -13,7 +13,7 @@ from urllib.parse import urljoin, urlsplit
 
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.scenarios.templates import HttpTemplate, StepError, shorten_value
+from splitbrain.harness.steps.templates import HttpTemplate, StepError, shorten_value
 from splitbrain.targets.system_file.replies import MISSING, OK, ItemId, to_id, to_item_reply, to_number
 from splitbrain.targets.system_file.runner import Runner, StepResult, UnreadableReply
 from splitbrain.targets.system_file.steps import Step

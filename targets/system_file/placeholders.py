@@ -13,7 +13,7 @@ import uuid
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from splitbrain.harness.scenarios.templates import StepError, get_field, list_placeholders
+from splitbrain.harness.steps.templates import StepError, get_field, list_placeholders
 
 EVERYWHERE = ("run", "prefix", "node", "address")
 OF_OPERATIONS = ("key", "value", "old", "version")

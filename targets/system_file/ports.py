@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
-from splitbrain.harness.scenarios.templates import StepError, shorten_value
+from splitbrain.harness.steps.templates import StepError, shorten_value
 
 Ports = Mapping[str, int]  # a pattern for services or containers -> their port
 EVERY_NODE = "*"

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
-from splitbrain.harness.clusters.entry_points import find_entry_program
+from splitbrain.harness.clusters.survey.entry_points import find_entry_program
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Access

@@ -14,13 +14,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
-from splitbrain.harness.core.host_headers import REJECTED
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_name_list
+from splitbrain.harness.steps.host_headers import REJECTED
 from splitbrain.targets.system_file.acknowledgements import can_notice_errors
 from splitbrain.targets.system_file.client import CasFileClient
 from splitbrain.targets.system_file.commands import NOT_FOUND_EXIT_CODES

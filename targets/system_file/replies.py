@@ -11,9 +11,9 @@ from functools import cached_property, partial
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.formatting import escape_line, shorten
-from splitbrain.harness.scenarios.templates import StepError, fill_text, shorten_value
+from splitbrain.harness.steps.templates import StepError, fill_text, shorten_value
 from splitbrain.targets.system_file.placeholders import follow_path, look_up
 
 OK, FAIL, MISSING, CONFLICT, UNDECLARED = "ok", "fail", "missing", "conflict", ""

@@ -13,14 +13,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.decisions.role_poll import extend_role_timeout, note_role_answer
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader
-from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer
+from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.scenarios.sending import SECRET_HEADER, create_tls_context
-from splitbrain.harness.scenarios.templates import HttpTemplate, StepError
+from splitbrain.harness.steps.sending import SECRET_HEADER, create_tls_context
+from splitbrain.harness.steps.templates import HttpTemplate, StepError
 from splitbrain.targets.system_file.acknowledgements import UsualReplies
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, run_command
 from splitbrain.targets.system_file.file import SystemFile

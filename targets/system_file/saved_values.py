@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from splitbrain.harness.scenarios.templates import HttpTemplate, StepError
+from splitbrain.harness.steps.templates import HttpTemplate, StepError
 from splitbrain.targets.system_file.placeholders import SAVED, list_names
 from splitbrain.targets.system_file.steps import ALL, Step
 

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.scenarios.answers import LOGIN_PATH
-from splitbrain.harness.scenarios.sending import MIN_SECRET_COOKIE, SECRET_HEADER
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.core.secrets.masking import register_secrets
+from splitbrain.harness.steps.answers import LOGIN_PATH
+from splitbrain.harness.steps.sending import MIN_SECRET_COOKIE, SECRET_HEADER
+from splitbrain.harness.steps.templates import StepError
 from splitbrain.targets.system_file.placeholders import encode_base64
 from splitbrain.targets.system_file.replies import EXPIRED, FAIL, OK, UNDECLARED, Reply
 from splitbrain.targets.system_file.steps import Step

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.scenarios.templates import METHODS, HttpTemplate, StepError, fill_text, parse_step, shorten_value, suggest
+from splitbrain.harness.steps.templates import METHODS, HttpTemplate, StepError, fill_text, parse_step, shorten_value, suggest
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, check_command, split_command
 from splitbrain.targets.system_file.placeholders import OF_APPLICATIONS, SAVED, check_names, keep_as_text, list_names, qualify
 from splitbrain.targets.system_file.ports import Ports, read_ports

@@ -17,9 +17,9 @@ from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.scenarios.answers import MAX_BODY_BYTES
-from splitbrain.harness.scenarios.bodies import MULTIPART, build_body
-from splitbrain.harness.scenarios.templates import HttpTemplate, Lookup, fill_text, fill_url
+from splitbrain.harness.steps.answers import MAX_BODY_BYTES
+from splitbrain.harness.steps.bodies import MULTIPART, build_body
+from splitbrain.harness.steps.templates import HttpTemplate, Lookup, fill_text, fill_url
 from splitbrain.targets.system_file.replies import Reply
 
 REPEATING_REDIRECTS = (307, 308)  # they say that nothing was done; a 302 or 303 may follow a write that took effect

@@ -13,12 +13,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option
 from splitbrain.targets.tls import TLS_OPTIONS
 from splitbrain.targets.zookeeper import detect, fixes, preflight, start, topology

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.verdicts.fixes import Risk
 
 LOCAL_READS = Risk(
     ("replica-read",),

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.models import load_model_table
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.history import History
 from testkit.checkers.histories_agreement import as_transactions, object_history, txn_history
 

@@ -6,7 +6,7 @@ from splitbrain.checkers.serial import prune, verify_witness
 from splitbrain.checkers.serial.checker import explain_decision
 from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from testkit.checkers import oracle_serial as oracle
 from testkit.checkers.serial_order import verify_order
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker import images
+from splitbrain.harness.clusters.docker.cleanup.marker import FOLDER_PREFIX
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.copies.marker import FOLDER_PREFIX
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.recipes import conda_environment
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.install.recipes import conda_environment
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target

@@ -4,9 +4,9 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.rules.catalog import RULES
-from splitbrain.harness.core.checker_rulings import list_rulings
-from splitbrain.harness.core.rule_lists import RULE_FAILED, apply_rules
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.checker_rulings import list_rulings
+from splitbrain.harness.core.verdicts.rule_lists import RULE_FAILED, apply_rules
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
 

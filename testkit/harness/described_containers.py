@@ -4,8 +4,8 @@ import secrets
 import shlex
 
 from splitbrain.harness.clusters.attached.facts import add_named_files
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import select_instance_nodes
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import select_instance_nodes
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preparation.survey import _inspect_systems

@@ -15,8 +15,8 @@ import docker
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import ensure_images, recipe_tag
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.images import ensure_images, recipe_tag
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.target import Target
 

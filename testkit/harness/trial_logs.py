@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.core.sweep import Coverage, Missed
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import create_run_folder
 from splitbrain.harness.store.trials import (

@@ -7,7 +7,7 @@ import shlex
 import subprocess
 from collections import Counter
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from testkit.harness.market import list_containers, start_project
 
 DOCKERFILE = """FROM debian:bookworm-slim

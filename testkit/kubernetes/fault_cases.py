@@ -15,9 +15,9 @@ from random import Random
 
 from splitbrain.harness.cli.diagnostics.manual_fault import UnknownTarget
 from splitbrain.harness.clusters.kubernetes.cluster import KubernetesCluster
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
-from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.harness.stored_events import to_pair
 from testkit.kubernetes.images import AGENT

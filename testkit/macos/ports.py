@@ -8,7 +8,7 @@ import threading
 
 import docker
 
-from splitbrain.harness.clusters.docker.context import find_engine_endpoint
+from splitbrain.harness.clusters.docker.engine.context import find_engine_endpoint
 
 CHUNK = 1 << 16
 

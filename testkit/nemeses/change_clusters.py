@@ -12,11 +12,11 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 from random import Random
 
+from splitbrain.harness.core.decisions.readiness import await_node
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.readiness import await_node
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.nemeses.membership import Membership

@@ -14,12 +14,12 @@ from pathlib import Path
 from random import Random
 
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.chunks import Chunks
 from splitbrain.nemeses.disk_eio import DiskEio

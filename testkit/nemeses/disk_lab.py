@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.backends.agent import AgentBackend
+from splitbrain.harness.clusters.install import volumes
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.stored_events import to_pair

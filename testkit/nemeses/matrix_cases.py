@@ -7,10 +7,10 @@ import json
 import time
 from random import Random
 
-from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault import Outcome, Running, View
+from splitbrain.harness.core.nemesis.fault import Outcome, Running, View
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.settings import registry
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 
 PORT, OFFSET_S, ANSWER_TIMEOUT_S, FULL_BYTES = 7097, 3600, 15.0, 1 << 20

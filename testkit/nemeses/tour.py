@@ -23,12 +23,12 @@ import docker
 import pytest
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.core import registry
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Ssh
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.settings import registry
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.harness.docker_target import PORT, Echo
 from testkit.harness.stored_events import to_pair

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
-from splitbrain.harness.clusters.service_process import ServiceProcess
+from splitbrain.harness.clusters.local.service_process import ServiceProcess
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.points import CALLS, DETAILS, UNTRACED, list_point_effects
 from splitbrain.harness.core.protocols.site import Node

@@ -13,17 +13,17 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import assign_instances, select_instance_nodes
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import assign_instances, select_instance_nodes
+from splitbrain.harness.core.decisions.overload import CPU, WINDOW_S
 from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.events.projects import RestartPolicies
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.overload import CPU, WINDOW_S
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.restarts import NO_POLICY
+from splitbrain.harness.core.records.restarts import NO_POLICY
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address

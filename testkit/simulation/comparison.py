@@ -9,8 +9,8 @@ from math import inf
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
 from splitbrain.harness.core.events.load import LoadEnded
 from splitbrain.harness.core.events.primaries import TermBegan
-from splitbrain.harness.core.fault_costs import FaultCost, Outage
-from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost, Outage
+from splitbrain.harness.core.verdicts.verdict import Loss
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation.running import Run

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.events.primaries import Diagnosis
-from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
+from splitbrain.harness.core.records.coordination import Coordination
+from splitbrain.harness.core.verdicts.fixes import Fix
 from testkit.simulation.stores import FAILOVER_S, LEASE_S
 from testkit.simulation.world import World
 

@@ -8,7 +8,7 @@ from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.restarts import Sighting
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.restarts import Boot, Host, HostedContainer, RestartPolicy
+from splitbrain.harness.core.records.restarts import Boot, Host, HostedContainer, RestartPolicy
 from testkit.simulation.servers import DOWN, Effect
 from testkit.simulation.world import World
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import splitbrain as sb
+from splitbrain.harness.core.decisions.role_poll import note_role_answer
 from splitbrain.harness.core.protocols import shards
-from splitbrain.harness.core.role_poll import note_role_answer
+from splitbrain.harness.core.records.write_samples import IS_SAMPLING
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.core.write_samples import IS_SAMPLING
 from testkit.simulation.manager import Manager, describe_coordination
 from testkit.simulation.replication import Shard
 from testkit.simulation.servers import PAUSED, Server

@@ -12,7 +12,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import SECOND, simulate
 from splitbrain.harness.core.op import FAIL, INFO, Op
-from splitbrain.harness.core.service import is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.load.pacing import pace_load
 from testkit.twins.play import check_history

@@ -14,12 +14,12 @@ from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.faults import ConditionsDeclared
 from splitbrain.harness.core.events.load import ClientsConfigured, SparseKeys
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, client_of, missing
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.verdict import Verdict, worst_verdict
+from splitbrain.harness.core.records.conditions import DeclaredConditions
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.verdicts.verdict import Verdict, worst_verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load.pacing import pace_load

@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.images import ensure_images, helper_tag
 from testkit.kubernetes.programs import LabError, run
 from testkit.vm.machine import GUEST_SOURCE, SLOWDOWN, TOP, VirtualMachine
 

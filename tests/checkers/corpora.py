@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import known_models
 from splitbrain.harness.check.jobs.infer import infer_model
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.read import read_history
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"

@@ -7,7 +7,7 @@ from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import REJECTED, check_and_verify
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import LazyOps
 from splitbrain.harness.history.arrays.table import read_table
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.checkers.set_full import SetFull, verify_witness
 from splitbrain.harness.check.final_reads.final_state import describe_complete_data, describe_losses
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import combine_verdicts

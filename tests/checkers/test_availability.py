@@ -10,7 +10,7 @@ from splitbrain.checkers.availability.checker import find_all_outages
 from splitbrain.checkers.availability.outages import Service
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.run import Run
-from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
 from splitbrain.harness.history.arrays.table import parse_table
 from splitbrain.harness.history.arrays.txn_columns import parse_txn_columns
 from testkit.checkers.histories_availability import ANSWER_NO, HANG, NODES, REFUSE, SimulatedRun, isolate, to_ns

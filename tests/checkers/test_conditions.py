@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.exercised import find_overlaps
 from splitbrain.harness.check.explanations.overlap_note import note_missing_overlap
 from splitbrain.harness.core.protocols.checker_spec import Require
-from splitbrain.harness.core.protocols.conditions import (
+from splitbrain.harness.core.records.conditions import (
     DeclaredConditions,
     Failover,
     FinalRead,

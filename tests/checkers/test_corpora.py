@@ -13,7 +13,7 @@ from splitbrain.checkers.linearizable.fast import prefilter_registers
 from splitbrain.checkers.list_append import verify_witness as verify_lists
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import known_models
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.tables import with_table

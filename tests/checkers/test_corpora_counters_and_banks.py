@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.as_models import MODELS
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.infer import infer_model
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.read import read_history
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"

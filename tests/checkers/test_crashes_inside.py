@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.core.overload import MEMORY
+from splitbrain.harness.core.decisions.overload import MEMORY
 from splitbrain.harness.store.logs import ServiceLines
 from testkit.checkers.histories_availability import SimulatedRun, isolate, to_ns
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 from splitbrain.harness.check.interface.protocol import known_models
-from splitbrain.harness.core.registry import collect_declarations, list_registered
+from splitbrain.harness.core.settings.registry import collect_declarations, list_registered
 
 
 def test_reading_declarations_imports_no_checker_or_large_library():

@@ -9,7 +9,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import known_models
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_set_full, special_purpose
 from testkit.checkers.histories_agreement import object_history

@@ -22,7 +22,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.history import History
 from testkit.checkers.tables import with_table
 from testkit.twins.play import NODES, play

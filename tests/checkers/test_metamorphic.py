@@ -15,7 +15,7 @@ from splitbrain.checkers.list_append import checker as lists
 from splitbrain.checkers.models import implied, load_model_table
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history

@@ -9,7 +9,7 @@ from splitbrain.checkers.objects import Linearizable
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from tests.checkers.histories_monitors import Simulated
 from tests.checkers.history_lines import history as written

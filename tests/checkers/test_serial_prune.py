@@ -12,7 +12,7 @@ from splitbrain.checkers.serial.problem import Problem
 from splitbrain.checkers.serial.prune import Closure, PrunedGraph
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from testkit.checkers.histories_serial import valid_history
 from testkit.checkers.oracle_serial import random_history
 from tests.checkers.serial_examples import together

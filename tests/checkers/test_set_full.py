@@ -12,7 +12,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.histories_set import valid_set_history

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from testkit.checkers import special_purpose
 from testkit.checkers.histories_agreement import object_history, txn_history
 

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.harness.check.timeline.intervals import describe_fault_clause, fault_intervals, name_fault
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.records.conditions import DeclaredConditions
 from splitbrain.harness.history.history import History
 from tests.checkers.coverage_runs import Log, S, context
 

@@ -9,7 +9,7 @@ from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.history.history import History
 from testkit.checkers.histories_availability import SimulatedRun
 

@@ -12,8 +12,8 @@ from splitbrain.harness.check.witnesses import verify
 from splitbrain.harness.check.witnesses.verify import UNVERIFIED, check_and_verify
 from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from testkit.checkers import histories_list_append, histories_sessions, special_purpose

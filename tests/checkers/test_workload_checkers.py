@@ -16,7 +16,7 @@ from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from tests.checkers.history_lines import check_lines, done, history, list_messages, put
 

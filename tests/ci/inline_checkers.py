@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.jobs import budget
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 run_in_children = budget._run_in_children
 

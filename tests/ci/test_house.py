@@ -111,7 +111,7 @@ def test_a_verdict_must_come_from_a_decision(lint, statement, is_allowed):
         ("run/steps.py", "password = variables[REDIS_PASSWORD]", True),
         ("run/steps.py", 'hint = "name a target, such as etcd"  # or Redis', False),
         ("run/steps.py", "redistribute(consulted)", False),
-        ("core/password_syntax.py", 'PROGRAMS = ["redis-cli"]', False),
+        ("core/secrets/password_syntax.py", 'PROGRAMS = ["redis-cli"]', False),
     ],
 )
 def test_only_listed_files_of_the_harness_may_name_a_system_in_their_code(lint, file, source, is_rejected):

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import CheckRequest
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from testkit.simulation.running import play
 from testkit.simulation.stores import Store
 from tests.ci.inline_checkers import check_inline

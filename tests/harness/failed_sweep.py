@@ -7,12 +7,10 @@ from unittest.mock import MagicMock
 import msgspec
 import pytest
 
-from splitbrain.harness.check.sweep_rules import decide_sweep, rule_on_sweep
+from splitbrain.harness.core.decisions.sweep import Coverage
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import CallPattern
-from splitbrain.harness.core.sweep import Coverage
-from splitbrain.harness.experiments import crash_sweep
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.crashes import (
@@ -26,6 +24,8 @@ from splitbrain.harness.store.crashes import (
 )
 from splitbrain.harness.store.kinds import SWEEP_FILE
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.sweeps import runs
+from splitbrain.harness.sweeps.rules import decide_sweep, rule_on_sweep
 
 WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")
 CUT = Crash(fault="lost", before=SYNC)
@@ -64,14 +64,12 @@ def sweep(tmp_path, monkeypatch):
         sweep.report, sweep.code = sweep.run.check(sweep.folder, ProcessExit(code))
         return msgspec.json.decode((sweep.folder.parent / SWEEP_FILE).read_bytes(), type=SweepResult)
 
-    monkeypatch.setattr(crash_sweep, "run_plan", run_plan)
-    monkeypatch.setattr(
-        crash_sweep, "read_history", lambda path: SimpleNamespace(of_nemesis=lambda: {"history.jsonl": sweep.ops}[path.name])
-    )
-    monkeypatch.setattr(crash_sweep, "set_up", lambda plan, settings: Setup(plan, None, None, {}, None, []))
-    monkeypatch.setattr(crash_sweep.HistoryRun, "__init__", lambda self, setup, quiet: setattr(self, "setup", setup))
+    monkeypatch.setattr(runs, "run_plan", run_plan)
+    monkeypatch.setattr(runs, "read_history", lambda path: SimpleNamespace(of_nemesis=lambda: {"history.jsonl": sweep.ops}[path.name]))
+    monkeypatch.setattr(runs, "set_up", lambda plan, settings: Setup(plan, None, None, {}, None, []))
+    monkeypatch.setattr(runs.HistoryRun, "__init__", lambda self, setup, quiet: setattr(self, "setup", setup))
     for name in ("check_sweep", "make_report", "write_files"):
-        monkeypatch.setattr(crash_sweep, name, MagicMock())
+        monkeypatch.setattr(runs, name, MagicMock())
     plan = Plan(target="store", store=str(tmp_path))
-    sweep.run, sweep.check = crash_sweep.SweepRun(plan, SweepSettings(("lost",), 1), "name", ["a note"], True, sweep.said.append), check
+    sweep.run, sweep.check = runs.SweepRun(plan, SweepSettings(("lost",), 1), "name", ["a note"], True, sweep.said.append), check
     return sweep

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, MagicMock
 
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.points import CallPattern, Hit
-from splitbrain.harness.core.verdict import Verdict
-from splitbrain.harness.run.crashes import runner as crashing
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.crashes import Crash
 from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.sweeps.crashes import runner as crashing
 
 SYNC, WRITE = CallPattern("fsync", "./log"), CallPattern("write", "./log")
 CHECKED = ["read", "check"]

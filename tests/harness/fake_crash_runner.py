@@ -7,16 +7,16 @@ from unittest.mock import AsyncMock, MagicMock
 import msgspec
 import pytest
 
+from splitbrain.harness.core.decisions.sweep import Case
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import CallPattern
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.sweep import Case
-from splitbrain.harness.core.verdict import Reason, Verdict
-from splitbrain.harness.run.crashes import campaign
-from splitbrain.harness.run.crashes.outcome import CrashOutcome
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 from splitbrain.harness.store.crashes import LOG_FILE, Crash, SweepLog, SweepSettings
 from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.sweeps.crashes import campaign
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
 
 SYNC = CallPattern("fsync", "./log")
 KILL, CUT, TEAR = (Crash("load", fault, before=SYNC) for fault in ("kill", "lost", "torn"))

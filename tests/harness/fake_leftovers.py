@@ -9,10 +9,10 @@ from unittest.mock import MagicMock
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
-from splitbrain.harness.clusters.docker import leftovers as on_docker
-from splitbrain.harness.clusters.docker.engine import ATTACHED, ROLE, RUN
+from splitbrain.harness.clusters.docker.cleanup import leftovers as on_docker
+from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, ROLE, RUN
 from splitbrain.harness.clusters.local import leftovers as on_this_machine
+from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 
 
 def run_heal(heal, *arguments, **options):

@@ -5,11 +5,11 @@ import contextlib
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from splitbrain.harness.core.decisions.readiness import await_recovery
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.run.load import assembly
 from splitbrain.harness.run.load.assembly import LoadInputs, assemble_load
 from splitbrain.harness.run.load.driver import drive_load

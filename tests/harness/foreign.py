@@ -23,7 +23,7 @@ STRICT = """
         return [sb.CheckerSpec("log-file-pattern", {"pattern": "corrupt"})]
 """
 WORKLOAD = f"""{MARKER_CODE}
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 
 class Mine(find("workloads", "register")):
     name = "mine"

@@ -17,16 +17,16 @@ from splitbrain.harness.cli.commands.run_command import prepare_run
 from splitbrain.harness.cli.diagnostics import system_lines
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.core import fault_gate
+from splitbrain.harness.core.decisions.hazards import assess_survey
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.faults import FaultsRequested
-from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.harness.core.nemesis import fault_gate
+from splitbrain.harness.core.nemesis.fault import FaultDefaults
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import FaultDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
 from splitbrain.harness.experiments.shrink_run import write_case

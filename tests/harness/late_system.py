@@ -8,7 +8,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.plan import Plan
 from testkit import virtual_time

@@ -1,7 +1,7 @@
 """An application whose containers stand for servers on the loopback address."""
 
+from splitbrain.harness.apps.scenarios.application import Application
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.scenarios.application import Application
 
 
 class LoopbackApplication(Application):

@@ -8,10 +8,10 @@ from unittest.mock import MagicMock
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
+from splitbrain.harness.apps.recording.state.files_roots import DIRECTORY_BIT
+from splitbrain.harness.apps.scenarios.containers import ContainerApplication
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, PROJECT
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.recording.state.files_roots import DIRECTORY_BIT
-from splitbrain.harness.scenarios.containers import ContainerApplication
 
 LABELS = {PROJECT: "shop", NUMBER: "1"}
 

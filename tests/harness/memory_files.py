@@ -4,9 +4,9 @@ import contextlib
 import json
 import re
 
-from splitbrain.harness.recording.state.files_agent import Entry
-from splitbrain.harness.recording.state.files_roots import Root
-from splitbrain.harness.recording.state.versions import compute_digest
+from splitbrain.harness.apps.recording.state.files_agent import Entry
+from splitbrain.harness.apps.recording.state.files_roots import Root
+from splitbrain.harness.apps.recording.state.versions import compute_digest
 
 FOLDER = Entry("folder", 0o750, 11, 12, 1_000_000_005, 0, (), ())
 VOLUME = Root("volume", "data", "", "web:/data", container="web-1")

@@ -8,7 +8,7 @@ import bson
 from pymongo import DeleteOne, InsertOne
 from pymongo.errors import BulkWriteError
 
-from splitbrain.harness.scenarios.stores.mongodb_writes import Writes, encode_id
+from splitbrain.harness.apps.scenarios.stores.mongodb_writes import Writes, encode_id
 
 ID_INDEX = {"name": "_id_", "key": {"_id": 1}}
 

@@ -9,10 +9,10 @@ import uuid
 
 import msgspec
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.discovery import Opened
-from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios.tracker import ChangeTracker, Ledger
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.store.trials import Change, Injection, Observation, Point, Request, ScenarioRecord, TrialLog, TrialRecord
 
 OUTCOMES = {2: "ok", 4: "refused", 5: "unsure"}

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
-from splitbrain.harness.recording.state.sql_dump import Dumper
-from splitbrain.harness.recording.state.sql_server import Conflict, Rejected, Schema
-from splitbrain.harness.recording.state.timeline import TableId
+from splitbrain.harness.apps.recording.state.sql_dump import Dumper
+from splitbrain.harness.apps.recording.state.sql_server import Conflict, Rejected, Schema
+from splitbrain.harness.apps.recording.state.timeline import TableId
 
 
 @dataclass

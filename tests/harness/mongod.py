@@ -8,9 +8,9 @@ import bson
 import pymongo
 import pytest
 
-from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.scenarios.queries import Server
-from splitbrain.harness.scenarios.stores.mongodb import MongoStore
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.apps.scenarios.stores.mongodb import MongoStore
+from splitbrain.harness.clusters.install.recipes import local_programs
 from testkit import servers
 from tests.targets.tls_servers import make_target
 

@@ -6,9 +6,9 @@ from unittest.mock import MagicMock
 import pytest
 from pymongo.errors import OperationFailure
 
-from splitbrain.harness.recording.state import mongodb
-from splitbrain.harness.recording.state.restorable import Site
-from splitbrain.harness.scenarios.queries import Server
+from splitbrain.harness.apps.recording.state import mongodb
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.apps.scenarios.queries import Server
 from tests.harness.memory_mongodb import ID_INDEX, MemoryMongo, Stored
 
 BY_N = {"name": "by_n", "key": {"n": 1}, "unique": True}

@@ -8,16 +8,16 @@ import msgspec
 import pymysql
 import pytest
 
-from splitbrain.harness.recording.state import mysql, mysql_catalog, mysql_statements
-from splitbrain.harness.recording.state.mysql_dump import MysqlDumper
-from splitbrain.harness.recording.state.mysql_limited import ADMINISTRATOR
-from splitbrain.harness.recording.state.mysql_statements import Layout
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import Site
-from splitbrain.harness.recording.state.sql_dump import Load
-from splitbrain.harness.recording.state.timeline import TableId
-from splitbrain.harness.scenarios import queries
-from splitbrain.harness.scenarios.stores.mysql_table import Column
+from splitbrain.harness.apps.recording.state import mysql, mysql_catalog, mysql_statements
+from splitbrain.harness.apps.recording.state.mysql_dump import MysqlDumper
+from splitbrain.harness.apps.recording.state.mysql_limited import ADMINISTRATOR
+from splitbrain.harness.apps.recording.state.mysql_statements import Layout
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.apps.recording.state.sql_dump import Load
+from splitbrain.harness.apps.recording.state.timeline import TableId
+from splitbrain.harness.apps.scenarios import queries
+from splitbrain.harness.apps.scenarios.stores.mysql_table import Column
 from tests.harness.scripted_sql import ScriptedConnection
 
 ITEM, BAG = (

@@ -10,15 +10,15 @@ from unittest.mock import MagicMock
 import psycopg
 import pytest
 
-from splitbrain.harness.recording.state import postgres, postgres_dump
-from splitbrain.harness.recording.state.postgres_dump import UNDUMPED, PostgresDumper
-from splitbrain.harness.recording.state.postgres_script import EMPTY_SEARCH_PATH
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import Site
-from splitbrain.harness.recording.state.sql_dump import Load
-from splitbrain.harness.recording.state.timeline import TableId
-from splitbrain.harness.scenarios.queries import Server
-from splitbrain.harness.scenarios.stores.postgres import DATABASES
+from splitbrain.harness.apps.recording.state import postgres, postgres_dump
+from splitbrain.harness.apps.recording.state.postgres_dump import UNDUMPED, PostgresDumper
+from splitbrain.harness.apps.recording.state.postgres_script import EMPTY_SEARCH_PATH
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.apps.recording.state.sql_dump import Load
+from splitbrain.harness.apps.recording.state.timeline import TableId
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.apps.scenarios.stores.postgres import DATABASES
 from tests.harness.scripted_sql import ScriptedConnection
 
 ITEM = TableId("shop", "public.item", "id integer, twice integer")

@@ -8,13 +8,13 @@ from unittest.mock import MagicMock, create_autospec
 
 import pytest
 
-from splitbrain.harness.recording.state import healing, journal, ownership, project
-from splitbrain.harness.recording.state.files_roots import Root
-from splitbrain.harness.recording.state.halting import ApplicationHalt
-from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
-from splitbrain.harness.recording.state.ownership import Project
-from splitbrain.harness.recording.state.restorable import Recovery, Restorable
-from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.recording.state import healing, journal, ownership, project
+from splitbrain.harness.apps.recording.state.files_roots import Root
+from splitbrain.harness.apps.recording.state.halting import ApplicationHalt
+from splitbrain.harness.apps.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.apps.recording.state.ownership import Project
+from splitbrain.harness.apps.recording.state.restorable import Recovery, Restorable
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
 from tests.harness.memory_docker import MemoryDocker, volume
 
 UNTOUCHED = "nothing was touched"

@@ -2,12 +2,12 @@
 
 import itertools
 
-from splitbrain.harness.recording.choosing import Footprint, Kind, measure_reads
-from splitbrain.harness.recording.conflicts import describe_row
-from splitbrain.harness.recording.recorded import RecordedRequest
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.messages import append_message
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.recording.choosing import Footprint, Kind, measure_reads
+from splitbrain.harness.apps.recording.conflicts import describe_row
+from splitbrain.harness.apps.recording.recorded import RecordedRequest
+from splitbrain.harness.apps.scenarios.messages import append_message
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.steps.answers import Answer
 from splitbrain.nemeses.intercept.protocols.sql import parse_query
 from splitbrain.nemeses.intercept.protocols.transactions import Session
 from splitbrain.nemeses.intercept.traffic import Traffic

@@ -12,8 +12,8 @@ import h2.connection
 import h2.events
 import h11
 
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
 from splitbrain.nemeses.intercept.entrance.visits import Visit
 from splitbrain.nemeses.intercept.protocols.exchange import Exchange
 from splitbrain.nemeses.intercept.serve import Relay

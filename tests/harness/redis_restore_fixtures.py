@@ -6,10 +6,10 @@ from unittest.mock import MagicMock
 import pytest
 import redis
 
-from splitbrain.harness.recording.state import redis as restoring
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import Site
-from splitbrain.harness.scenarios.queries import Server
+from splitbrain.harness.apps.recording.state import redis as restoring
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.apps.scenarios.queries import Server
 from tests.harness.memory_redis import MemoryRedis, Value
 
 NOW = MemoryRedis().now

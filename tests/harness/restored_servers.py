@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from splitbrain.harness.recording.state import mysql, postgres, sql
+from splitbrain.harness.apps.recording.state import mysql, postgres, sql
 from testkit import servers
 from testkit.sql_changes import connect
 from testkit.sql_owners import prepare_mysql

@@ -1,6 +1,6 @@
 """Inspections of imitated Compose containers, and running projects made of them."""
 
-from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, NUMBER, ONEOFF, PROJECT, SERVICE, WORKING_DIR
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, NUMBER, ONEOFF, PROJECT, SERVICE, WORKING_DIR
 from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
 
 
 class Result(list):

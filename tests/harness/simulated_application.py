@@ -12,14 +12,14 @@ from collections import Counter
 import msgspec
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.scenarios import campaign, observer
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.application import Application
-from splitbrain.harness.scenarios.scenario import Suite
-from splitbrain.harness.scenarios.steps import Session
-from splitbrain.harness.scenarios.stored_log import mask_log
-from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios import campaign, observer
+from splitbrain.harness.apps.scenarios.application import Application
+from splitbrain.harness.apps.scenarios.scenario import Suite
+from splitbrain.harness.apps.scenarios.steps import Session
+from splitbrain.harness.apps.scenarios.stored_log import mask_log
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.steps.answers import Answer
 from splitbrain.harness.store.trials import INTERRUPTED, TrialLog
 from tests.harness.memory_shop import Database
 

@@ -6,17 +6,17 @@ import time
 
 import msgspec
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.recording import campaign, replaying
-from splitbrain.harness.recording.recorded import RecordedRequest, Recording
-from splitbrain.harness.recording.request_data import note_answer, note_request
-from splitbrain.harness.recording.sending import describe_answer
-from splitbrain.harness.scenarios import observer
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.campaign import Settings
-from splitbrain.harness.scenarios.scenario import Suite
-from splitbrain.harness.scenarios.stored_log import mask_log
-from splitbrain.harness.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.recording import campaign, replaying
+from splitbrain.harness.apps.recording.recorded import RecordedRequest, Recording
+from splitbrain.harness.apps.recording.request_data import note_answer, note_request
+from splitbrain.harness.apps.recording.sending import describe_answer
+from splitbrain.harness.apps.scenarios import observer
+from splitbrain.harness.apps.scenarios.campaign import Settings
+from splitbrain.harness.apps.scenarios.scenario import Suite
+from splitbrain.harness.apps.scenarios.stored_log import mask_log
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.steps.answers import Answer
 from splitbrain.harness.store.trials import FROM_TESTS, Recorded, TrialLog, TrialRecord
 from tests.harness.simulated_application import MAX_RUN_S, OUTCOMES, Clock, SimulatedApplication, replace_threads
 

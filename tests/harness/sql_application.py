@@ -3,8 +3,8 @@
 import json
 import sqlite3
 
-from splitbrain.harness.scenarios.answers import Answer, classify_status
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.steps.answers import Answer, classify_status
 from splitbrain.nemeses.intercept.protocols.sql import parse_query
 from tests.harness.memory_shop import Database
 from tests.harness.simulated_recording import RecordedApplication, SimulatedState

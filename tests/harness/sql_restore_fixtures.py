@@ -5,9 +5,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.recording.state import sql
-from splitbrain.harness.recording.state.restorable import Site
-from splitbrain.harness.recording.state.sql_recovery import RestorableSql, SqlRecovery
+from splitbrain.harness.apps.recording.state import sql
+from splitbrain.harness.apps.recording.state.restorable import Site
+from splitbrain.harness.apps.recording.state.sql_recovery import RestorableSql, SqlRecovery
 from tests.harness.memory_sql import MemoryDumper, MemoryServer
 
 SHOP = "the database shop in db"

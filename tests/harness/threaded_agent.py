@@ -6,8 +6,8 @@ import sys
 import threading
 from types import SimpleNamespace
 
-from splitbrain.harness.clusters.docker.helper import FrameParser
-from splitbrain.harness.recording.state.files_helper import Channel
+from splitbrain.harness.apps.recording.state.files_helper import Channel
+from splitbrain.harness.clusters.docker.engine.helper import FrameParser
 
 SILENCE_S = 10
 

@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.comparing import Comparison
-from splitbrain.harness.check.scenarios.findings import Finding
-from splitbrain.harness.check.scenarios.judge import Broken, Judge
-from splitbrain.harness.check.scenarios.patterns import Pattern
-from splitbrain.harness.check.scenarios.rules import decide
+from splitbrain.harness.apps.verdict.comparing import Comparison
+from splitbrain.harness.apps.verdict.findings import Finding
+from splitbrain.harness.apps.verdict.judge import Broken, Judge
+from splitbrain.harness.apps.verdict.patterns import Pattern
+from splitbrain.harness.apps.verdict.rules import decide
 from splitbrain.harness.store.trials import (
     Change,
     Injection,

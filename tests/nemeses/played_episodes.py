@@ -4,8 +4,8 @@ import asyncio
 import time
 
 from splitbrain.harness.core.generators import any_of, clients, cycle, delay, time_limit
+from splitbrain.harness.core.nemesis.schedule import EpisodeStage
 from splitbrain.harness.core.op import INVOKE
-from splitbrain.harness.core.protocols.schedule import EpisodeStage
 from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from testkit import virtual_time

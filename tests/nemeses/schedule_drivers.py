@@ -1,6 +1,6 @@
 """Creates schedule drivers for tests."""
 
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]

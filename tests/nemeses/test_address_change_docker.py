@@ -10,7 +10,7 @@ import time
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans_afterwards
-from splitbrain.harness.clusters.docker.engine import ROLE, RUN
+from splitbrain.harness.clusters.docker.engine.engine import ROLE, RUN
 from splitbrain.harness.core.util.deadlines import Deadline
 from testkit.harness.copies import REDIS, assert_nothing_remains, prepare_image, run_splitbrain, write_compose
 

@@ -9,8 +9,8 @@ import pytest
 
 from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction, list_swept_actions
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target

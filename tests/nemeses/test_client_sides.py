@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.decisions.aliases import Aliases
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.clients import Clients
 from splitbrain.nemeses.partition import Partition
 from tests.nemeses.fake_plane import Plane

@@ -8,16 +8,16 @@ from typing import ClassVar
 
 import pytest
 
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.decisions.target_loading import register_option_secrets
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fault_gate import judge_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import View
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Completed
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import register_option_secrets
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.command import Command
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.record import record_schedule

@@ -8,9 +8,9 @@ import pytest
 from splitbrain.harness.check.explanations.unreached import list_unreached
 from splitbrain.harness.check.timeline.intervals import fault_intervals, format_fault_phrase, name_fault
 from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fault_gate import load_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault_gate import load_faults
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.experiments.reductions import simplify_line

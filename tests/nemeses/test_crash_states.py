@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.clusters.volumes import NO_AUTO_FLUSH
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.clusters.install.volumes import NO_AUTO_FLUSH
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.agent.disks import unsynced
 from splitbrain.nemeses.power import Power
 from testkit.nemeses.crash_model import check_state, write_randomly

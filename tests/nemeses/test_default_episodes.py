@@ -6,8 +6,8 @@ import pytest
 
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.experiments.search.composition import discover_moves

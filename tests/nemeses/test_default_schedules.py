@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.intentions import record_intentions
 from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport, _apply_survey

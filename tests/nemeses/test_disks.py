@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.agent.disks import loops, volumes
 from splitbrain.nemeses.agent.disks.shutdown import shut_down

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.power import Power
 from testkit.nemeses.disk_lab import lab, needs_disks
 

@@ -8,8 +8,8 @@ import pytest
 import pytest_asyncio
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.disk_eio import DiskEio
 from splitbrain.nemeses.disk_full import DiskFull
@@ -34,7 +34,7 @@ async def attached(tmp_path_factory):
     import docker
 
     from splitbrain.harness.clusters.docker.cluster import DockerCluster
-    from splitbrain.harness.clusters.docker.images import recipe_tag
+    from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 
     folder = tmp_path_factory.mktemp("attached")
     DiskWriter.program = folder / "writer.py"

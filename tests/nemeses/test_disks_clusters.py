@@ -45,7 +45,7 @@ def test_every_disk_fault_takes_effect_and_is_healed(cluster, tmp_path):
 
 SANDBOX_SCRIPT = """
 import sys
-from splitbrain.harness.clusters.sandbox import run_in_sandbox
+from splitbrain.harness.clusters.local.sandbox import run_in_sandbox
 def main():
     print("made", flush=True)
     sys.stdin.readline()

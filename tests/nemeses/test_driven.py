@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.generators import any_of, on_threads, phases, sleep
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal

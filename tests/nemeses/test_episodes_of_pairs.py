@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import FAIL, Op
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from tests.nemeses.model_system import ModelSystem
 from tests.nemeses.played_episodes import play

@@ -13,9 +13,9 @@ import pytest
 import pytest_asyncio
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
-from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
+from splitbrain.harness.core.settings import registry
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.nemeses import disk_lab
 from testkit.nemeses.lab import NET, Lab, needs_lab

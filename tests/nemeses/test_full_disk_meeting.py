@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import Indefinite
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Status
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.nemeses.shared import meeting_full_disk

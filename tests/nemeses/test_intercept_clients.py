@@ -10,7 +10,7 @@ import grpc
 import pytest
 from confluent_kafka import Producer
 
-from splitbrain.harness.clusters.docker.images import list_relay_files
+from splitbrain.harness.clusters.docker.engine.images import list_relay_files
 from splitbrain.nemeses.intercept.connection import Connection
 from splitbrain.nemeses.intercept.traffic import Traffic, Trap
 from tests.nemeses import services

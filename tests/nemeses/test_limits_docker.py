@@ -9,7 +9,7 @@ import docker
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.nemeses.agent.limits import cgroups
 from testkit.harness.docker_clusters import docker_unavailable_reason, images, make_cluster, until  # noqa: F401  (images: a fixture)

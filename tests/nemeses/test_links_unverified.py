@@ -9,10 +9,10 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.clusters import relay_bypass
 from splitbrain.harness.clusters.kubernetes.faults.fleet import PodFleet
 from splitbrain.harness.clusters.kubernetes.faults.services import Service
-from splitbrain.harness.clusters.relay_bypass import find_bypasses
+from splitbrain.harness.clusters.local import relay_bypass
+from splitbrain.harness.clusters.local.relay_bypass import find_bypasses
 from splitbrain.nemeses.agent import effects, serve
 from splitbrain.nemeses.agent.links import dns
 from splitbrain.nemeses.agent.network import patterns

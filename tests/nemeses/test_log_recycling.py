@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.harness.run.planning.operator_faults import fit_mechanisms
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.postgres.wal_recycling import SYNCHRONOUS_COUNT, Limit, Retention

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 
 NODES = ["n1", "n2", "n3", "n4", "n5", "n6"]

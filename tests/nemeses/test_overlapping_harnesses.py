@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from random import Random
 
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from testkit.harness.market import list_containers
 from tests.harness.long_runs import IN_DOCKER, LONG_RUNS, TOP, start_compose
 from tests.harness.runs import splitbrain, wait_until_false

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.partition import SHAPES, Partition
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected
 from splitbrain.nemeses.shared import partition_shapes

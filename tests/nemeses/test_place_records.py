@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from splitbrain.harness.core.events.faults import Places
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.run.planning.tracing import count_places
 from splitbrain.nemeses.schedule.place_tries import PlaceTries

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.core.protocols.points import PLACE_CALLS, POINT_EFFECT, format_point, translate_glob
 from splitbrain.harness.experiments.pinned_places import pin_places

@@ -5,13 +5,13 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.fault_gate import load_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault_gate import load_faults
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
 from splitbrain.harness.store.plan import Plan

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.points import CallPattern, Point, format_point, translate_glob
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.experiments.reductions import ShrinkCase, remove_faults, trim_idle_time
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -11,8 +11,8 @@ import pytest
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.events.exits import MayExitNoMore
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import Status
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.agent.processes.process import is_stopped
 from splitbrain.nemeses.fds import Fds
 from splitbrain.nemeses.memory import Memory

@@ -10,11 +10,11 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.restarts.stays_down import check_reboots, explain_reboots
+from splitbrain.harness.core.decisions.overload import CPU
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.overload import CPU
 from splitbrain.harness.core.protocols.restarts import Sighting
-from splitbrain.harness.core.restarts import STAYS_DOWN, Host, HostedContainer, RestartPolicy
+from splitbrain.harness.core.records.restarts import STAYS_DOWN, Host, HostedContainer, RestartPolicy
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.store.results import Results

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.decisions.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.site import Node
 from tests.nemeses.schedule_drivers import make_driver

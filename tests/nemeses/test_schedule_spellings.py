@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.decisions.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector

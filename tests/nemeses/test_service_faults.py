@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from tests.nemeses.schedule_drivers import make_driver
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.clusters.backends.stalls import explain_no_stalls, stall_nodes
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.run.planning.reach import COPY_STEP, describe_reach
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.agent.processes.process import is_stopped, read_thread_states
 from splitbrain.nemeses.kill import Kill
 from testkit.nemeses.traced_lab import traced_lab, wait_until

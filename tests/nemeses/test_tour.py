@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.sandbox import sandbox_unavailable_reason
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

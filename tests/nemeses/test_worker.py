@@ -4,11 +4,11 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import LostError, Unsupported
-from splitbrain.harness.core.fault_gate import judge_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import View
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.clock import Clock
 from splitbrain.nemeses.kill import Kill
 from splitbrain.nemeses.partition import Partition

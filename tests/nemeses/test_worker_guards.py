@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import LostError
-from splitbrain.harness.core.fault_gate import judge_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import Outcome, View
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.nemeses.pause import Pause
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.worker import NemesisWorker

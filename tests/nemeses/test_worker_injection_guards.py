@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock, MagicMock, call
 
 import pytest
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.fault_gate import judge_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import Outcome, View
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.agent.undo import watchdog

@@ -15,7 +15,7 @@ import pytest
 import typer
 
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from testkit.harness.doc_steps import (
     BLOCK,
     COMMAND,

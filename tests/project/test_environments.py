@@ -18,10 +18,10 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.check.jobs import budget
-from splitbrain.harness.clusters import service_process
+from splitbrain.harness.clusters.local import service_process
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.experiments.machines import WorkerResult, _unpack_result
 from tests.harness.runs import build_command, find_marked_pids, splitbrain, wait_until_false
 

@@ -10,10 +10,10 @@ from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.nemesis.fault import load_fault_class
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.protocols.fault import load_fault_class
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.nemeses.delay import Delay
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters import recipes
+from splitbrain.harness.clusters.install import recipes
 from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
 from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_clusters import docker_unavailable_reason

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.apps.scenarios import attaching
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.scenarios import attaching
 
 
 def test_only_large_drivers_need_an_extra():

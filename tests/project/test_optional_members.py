@@ -14,8 +14,8 @@ import pytest
 from splitbrain.harness.clusters.clients.relay_control import RelayedSite
 from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.cluster import AgentHost, Cluster, ClusterDefaults, HostDefaults, LinkController
-from splitbrain.harness.core.protocols.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.store.resolve import load_cluster_class

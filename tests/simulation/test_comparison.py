@@ -4,8 +4,8 @@ import copy
 
 import pytest
 
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Primaries
 from testkit.simulation import comparison
 from testkit.simulation.running import play
 from testkit.simulation.stores import Store

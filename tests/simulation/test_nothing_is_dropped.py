@@ -11,8 +11,8 @@ import pytest
 
 from splitbrain.harness.check import row_verdict
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core.rulings import ALL, Waiver
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import ALL, Waiver
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.experiments.assessment import services
 from splitbrain.harness.store.assessment import read_assessment
 from testkit.simulation.company import keep_company

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.store.events import read_events
 from testkit.simulation import target
 from testkit.simulation.comparison import list_mismatches

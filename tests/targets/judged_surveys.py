@@ -1,7 +1,7 @@
 """What the gate makes of a target's survey."""
 
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.harness.core.decisions.hazards import assess_survey
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.targets.etcd import Etcd
 
 

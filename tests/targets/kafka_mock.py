@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import confluent_kafka
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.kafka.client import KafkaClient
 

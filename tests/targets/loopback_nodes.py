@@ -11,7 +11,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.protocols.site import Node
 from testkit.programs import needs_programs
 

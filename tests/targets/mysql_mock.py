@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pymysql
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.mariadb import Mariadb
 
 GROUP = {

@@ -5,9 +5,9 @@ import json
 import time
 from types import SimpleNamespace
 
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.targets.quorum_runtime.node import Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.serve import Server

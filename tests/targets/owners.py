@@ -4,8 +4,8 @@ import asyncio
 import json
 
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import create_target_for_urls
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
+from splitbrain.harness.core.settings.registry import find
 from tests.harness.runs import splitbrain
 
 SUBCLASS = """from splitbrain.targets.{0} import {1}

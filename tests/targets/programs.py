@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.clusters.survey.client_site import site_at_addresses
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.program.client import build_client_class
 

@@ -1,7 +1,7 @@
 """Finds the consistency model that a run of a target would expect."""
 
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.decisions.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.resolve import get_promised_model
 
 

@@ -9,10 +9,10 @@ import pymongo
 import redis
 from botocore.config import Config
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from splitbrain.harness.core.protocols.recipe import Recipe
-from splitbrain.harness.core.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from testkit.programs import require_program
 from testkit.servers import PASSWORD, find_free_port, make_folder, serve
 from testkit.url_servers import wait_until

@@ -6,8 +6,8 @@ import json
 from typing import NamedTuple
 from urllib.parse import parse_qsl
 
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.install.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.store.plan import Plan

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from splitbrain.harness.core.util.procfs import parse_sockets
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.targets.local_connections import count_local_connections
 from testkit.harness.decisions import decide_on
 from tests.targets.shipped import DATABASES

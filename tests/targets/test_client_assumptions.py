@@ -2,9 +2,9 @@
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find
 
 
 def list_assumptions(name, workload, options):

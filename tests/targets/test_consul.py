@@ -6,9 +6,9 @@ import socket
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.target_loading import create_target_for_urls
 from splitbrain.targets.consul import Consul
 from tests.targets.loopback_nodes import scripted_server
 from tests.targets.tls_servers import NODE, make_site, make_target

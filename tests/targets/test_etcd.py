@@ -10,12 +10,12 @@ from unittest.mock import AsyncMock
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.errors import Compacted, Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.targets.etcd import RECIPES, Etcd
 from splitbrain.targets.etcd.client import DEFINITE_ERRORS, PAGE_SIZE, EtcdClient
 from testkit.lab import Lab, LoopbackSite

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.node import account, kind_snapshot, snapshots

@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from splitbrain.harness.clusters.attached.facts import add_named_files, describe_settings
-from splitbrain.harness.clusters.detection import detect_instances, detect_systems, instance_for_node
+from splitbrain.harness.clusters.survey.detection import detect_instances, detect_systems, instance_for_node
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.secret_search import find_secrets
+from splitbrain.harness.core.secrets.secret_search import find_secrets
 from splitbrain.targets.kafka import Kafka
 from splitbrain.targets.kafka.detect import OBSTACLE
 

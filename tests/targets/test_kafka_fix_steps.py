@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.fixes import Change
+from splitbrain.harness.core.verdicts.fixes import Change
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import go_without_compose, make_part, write
 

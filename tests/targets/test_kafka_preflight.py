@@ -5,14 +5,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.core.decisions.hazards import assess_survey
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import AccessError, ProtectionError, UsageError
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.kafka import Kafka, fixes, preflight, replication, run_objects, run_topics, topology

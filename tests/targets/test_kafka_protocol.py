@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.containers import Instance

@@ -6,14 +6,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.core.decisions.hazards import assess_survey
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, SetupError, UsageError
-from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.kafka import Kafka, admin, fixes, preflight, run_objects, run_topics, topology
 from splitbrain.targets.kafka.admin import Metadata, Partition, Topic
 from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION

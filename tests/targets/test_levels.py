@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from tests.harness.runs import splitbrain

@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 import pymysql
 import pytest
 
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_systems
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options, detect_systems
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.targets.mariadb import Mariadb, connection, preflight, start

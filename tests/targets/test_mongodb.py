@@ -5,10 +5,10 @@ import socket
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, select_promise
-from splitbrain.harness.core.target_loading import create_target_for_urls
 from splitbrain.harness.store.resolve import supports_workload
 from splitbrain.targets.mongodb import Mongodb
 from splitbrain.targets.mongodb.connection import ABORTED_CODES, check_reply

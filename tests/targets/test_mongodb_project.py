@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import get_limitations
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request

@@ -7,7 +7,7 @@ import subprocess
 import pymongo
 import pytest
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import topology

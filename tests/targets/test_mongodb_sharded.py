@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.targets.mongodb import Mongodb, collection, topology

@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.detection import detect_systems, find_system
+from splitbrain.harness.clusters.survey.detection import detect_systems, find_system
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import get_failover_time
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.mysql import Mysql, replication
 from testkit.lab import LoopbackSite
 from tests.targets.mysql_mock import Server, attach

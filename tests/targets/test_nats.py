@@ -8,10 +8,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.nats import Nats, connection, preflight, start, streams, topology
 from splitbrain.targets.nats.connection import classify_error

@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.targets.nats import Nats, full_disk, preflight, streams, topology
 from splitbrain.targets.nats.connection import Refused

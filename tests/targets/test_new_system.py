@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.attached.facts import add_named_files
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.docker.copies.disks_folders import guess_data_folders
-from splitbrain.harness.core import registry
+from splitbrain.harness.clusters.docker.copies.disks.disks_folders import guess_data_folders
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.settings import registry
+from splitbrain.harness.core.verdicts.fixes import Change
 from tests.harness.clusters.docker.made_up_launches import record_launches
 from tests.harness.core.made_up_run import NODES, Run
 from tests.harness.run.overrides.made_up_parts import go_without_compose, make_part, read_changed, write

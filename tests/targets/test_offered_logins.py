@@ -5,10 +5,10 @@ import json
 import pytest
 
 from splitbrain.harness.clusters.attached.facts import describe_settings
-from splitbrain.harness.clusters.connections import names_host
-from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.survey.connections import names_host
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.secret_search import find_secrets
+from splitbrain.harness.core.secrets.secret_search import find_secrets
 from testkit.harness.described_containers import RABBITMQ, describe
 
 REDIS, SENTINEL = "redis-server *:6379", "redis-sentinel *:26379 [sentinel]"

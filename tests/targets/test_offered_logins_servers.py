@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances
-from splitbrain.harness.clusters.logins import settle_logins
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options, detect_instances
+from splitbrain.harness.clusters.survey.logins import settle_logins
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.targets.redis import Redis
 from testkit.harness.described_containers import RABBITMQ, LoopbackProject, describe, survey
 from testkit.programs import require_program

@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.target_loading import create_target_for_urls
 from splitbrain.targets.opensearch import Opensearch, index_settings, topology
 from splitbrain.targets.opensearch.client import MAX_ATTEMPTS, MAX_WRITERS
 from tests.targets.loopback_nodes import scripted_server

@@ -10,11 +10,11 @@ import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import Orders, Replica, missing
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.order_service import OrderService

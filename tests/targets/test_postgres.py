@@ -9,12 +9,12 @@ import msgspec
 import psycopg
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.targets.postgres import Postgres, preflight

@@ -14,7 +14,7 @@ import pytest
 from splitbrain.__main__ import guarded
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.targets.program.calls import CALLS
 from splitbrain.targets.program.client import UNSUPPORTED_CAPABILITIES, build_client_class

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.clusters.survey.client_site import site_at_addresses
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -8,11 +8,11 @@ import pytest
 from splitbrain.checkers.models import model_named
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.cli.commands.show_command import show_command
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Target, get_limitations
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.store.plan import Plan

@@ -6,8 +6,8 @@ import json
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT

@@ -11,9 +11,9 @@ import pytest
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Counter, Register, RemovableSet, Replica, Set, missing
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
 from splitbrain.workloads.register import RegisterWorkload

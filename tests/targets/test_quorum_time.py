@@ -12,8 +12,8 @@ from itertools import combinations, pairwise
 import pytest
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.settings.options import read_options
 from splitbrain.nemeses.agent.clock import vdso
 from splitbrain.targets.quorum_runtime.intervals import Interval, agreed_interval
 from splitbrain.targets.quorum_store import QuorumStore

@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request

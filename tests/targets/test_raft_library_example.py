@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 

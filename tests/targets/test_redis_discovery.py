@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis, topology
 
 

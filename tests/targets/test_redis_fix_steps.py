@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
-from splitbrain.harness.core.fix_steps import START_ARGUMENTS
+from splitbrain.harness.core.verdicts.fix_steps import START_ARGUMENTS
 from splitbrain.targets.redis.fix_writers import LOGINS_CONFIRMED, RedisWriter
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER

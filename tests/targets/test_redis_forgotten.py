@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.watchers.absent_node import AbsentNode
 from splitbrain.targets.redis import Redis, topology
 

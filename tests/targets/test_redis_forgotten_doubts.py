@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis, topology
 from splitbrain.targets.redis.forgotten import find_forgotten_primaries
 

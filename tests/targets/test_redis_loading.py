@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.targets.redis import topology
 
 

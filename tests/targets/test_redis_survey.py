@@ -4,10 +4,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis, members, preflight
 from splitbrain.targets.redis.cache_settings import describe_cache_settings
 from splitbrain.targets.redis.reach import ServerFacts

@@ -4,9 +4,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.targets.mariadb.preflight import ServerState, _find_problem, _note_retries
 
 REFUSED = "error connecting to master: Connection refused"

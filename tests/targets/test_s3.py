@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.target_loading import create_target_for_urls
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.s3 import S3

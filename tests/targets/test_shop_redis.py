@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.capabilities import Set, missing
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target

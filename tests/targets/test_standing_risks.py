@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.clusters.detection import instance_for_node
+from splitbrain.harness.clusters.survey.detection import instance_for_node
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.targets.memory_limit import MIB, MemoryBudget, list_limit_risks
 from splitbrain.targets.redis import standing_risks, topology
 from splitbrain.targets.redis.memory import Memory, assess_memory

@@ -8,12 +8,12 @@ import pytest
 
 from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.decisions.readiness import retry_hook
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.masking import clear_secrets, mask
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.readiness import retry_hook
-from splitbrain.harness.core.write_samples import IS_SAMPLING
+from splitbrain.harness.core.records.write_samples import IS_SAMPLING
+from splitbrain.harness.core.secrets.masking import clear_secrets, mask
 from splitbrain.harness.history.history import History
 from splitbrain.targets.system_file.key_log import KeyLog
 from splitbrain.workloads.write_once import WriteOnceWorkload

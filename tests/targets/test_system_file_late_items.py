@@ -7,7 +7,7 @@ import time
 import pytest
 
 from splitbrain.harness.core.errors import Indefinite, UsageError
-from splitbrain.harness.core.masking import clear_secrets, mask
+from splitbrain.harness.core.secrets.masking import clear_secrets, mask
 from tests.targets.imitated_api import API, OTHERS, Api
 from tests.targets.system_files import RUN, load_target, open_store
 

@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.masking import clear_secrets
+from splitbrain.harness.core.secrets.masking import clear_secrets
 from splitbrain.targets.system_file.key_log import KeyLog
 from tests.targets.programs import find_processes
 from tests.targets.system_files import LINES, RUN, load_target, open_store

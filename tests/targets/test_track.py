@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.check.known.findings import SIDES, read_findings
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.planning.setup import set_up
 
 FINDINGS = {finding.name: finding for finding in read_findings(find("findings", "shipped"))}

@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.experiments.reductions import ShrinkCase, simplify_sql
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly

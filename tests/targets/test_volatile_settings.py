@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.targets.mariadb import settings as mariadb
 from splitbrain.targets.redis import settings as redis
 from tests.targets.loopback_nodes import scripted_server

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find
 
 NODE = Node("n1", 0, label="shop-db-1")
 

@@ -11,7 +11,7 @@ from splitbrain.harness.cli import help_page
 from splitbrain.harness.cli.app import app
 from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from tools import reference
 from tools.reference_markdown import escape, format_docstring, format_table
 

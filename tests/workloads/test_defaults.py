@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from testkit.twins.defaults import CAUGHT, REPORTED, SILENT, play_defaults, try_broken, try_correct
 from testkit.twins.table import TWINS
 from tests.ci.sampling import list_seeds

@@ -4,9 +4,9 @@ import pytest
 
 from splitbrain.harness.core.generators.simulate import perfect, simulate
 from splitbrain.harness.core.op import INVOKE
-from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.report.advice import advise_on_valid_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import list_other_workloads, make_target

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from splitbrain.checkers.objects.model import Model
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 
 BUILTIN_MODELS = {
     "register": "register:Register",

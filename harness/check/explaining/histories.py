@@ -16,7 +16,7 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess
 from splitbrain.harness.check.safeguards.doubtful_replies import weigh_doubtful_replies
 from splitbrain.harness.check.witnesses.verify import check_conforming
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.results import Results, add_checker
 
 INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict

@@ -10,9 +10,9 @@ from splitbrain.harness.check.timeline.phases import find_final_start
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import Behind
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 

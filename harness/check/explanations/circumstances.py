@@ -39,7 +39,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 from splitbrain.harness.store.results import Results

@@ -6,12 +6,12 @@ import os
 import shlex
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.core.compose_option import join_compose_files, may_set_variable
-from splitbrain.harness.core.durations import name_limit_option
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.projects import ChangeApplied, ComposeFiles, CopyAttached
 from splitbrain.harness.core.events.subject import Subject
+from splitbrain.harness.core.settings.compose_option import join_compose_files, may_set_variable
+from splitbrain.harness.core.settings.durations import name_limit_option
 from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.store.results import Results
 

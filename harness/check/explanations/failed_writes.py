@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.check.interface.conform import REFUSAL
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.verdict import Wrote
+from splitbrain.harness.core.verdicts.verdict import Wrote
 from splitbrain.harness.store.logs import LogLine
 
 MAX_QUOTE_LENGTH = 85

@@ -8,9 +8,9 @@ from math import inf
 import msgspec
 
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.row_events import ROW_READS
-from splitbrain.harness.core.verdict import Staleness
+from splitbrain.harness.core.records.row_events import ROW_READS
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
+from splitbrain.harness.core.verdicts.verdict import Staleness
 from splitbrain.harness.store.results import Results
 
 CATCH_UP_S = 1.0  # a deposed primary that has stepped down still needs a moment to fetch its successor's data

@@ -13,6 +13,7 @@ from typing import Protocol
 from splitbrain.harness.check.explanations.copies import describe_data_without_volume
 from splitbrain.harness.check.interface.inside import collect_inside_facts
 from splitbrain.harness.check.timeline.primary_polls import Polls
+from splitbrain.harness.core.decisions.overload import describe_overload
 from splitbrain.harness.core.events.cluster import Figures, LeftBehind, LeftBroken, NotRemoved
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, UnexpectedExit
@@ -22,7 +23,6 @@ from splitbrain.harness.core.events.projects import CopyAttached
 from splitbrain.harness.core.events.recovery import Retired
 from splitbrain.harness.core.events.run import Capped, EngineStalled, HookFailed, Interrupted, PhaseBegan, RunCrashed, RunLost, Untested
 from splitbrain.harness.core.events.subject import SettingsOverridden, Waived
-from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.store.results import Results
 
 ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted

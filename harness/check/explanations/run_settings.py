@@ -18,7 +18,7 @@ from splitbrain.harness.core.events.recovery import FinalWaitEnded
 from splitbrain.harness.core.events.replicas import ReplicasCompared
 from splitbrain.harness.core.events.run import Proved
 from splitbrain.harness.core.events.subject import ClientAssumptions, OtherWorkloads, Promised, SettingsOverridden, Subject
-from splitbrain.harness.core.registry import split_file
+from splitbrain.harness.core.settings.registry import split_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 

@@ -13,7 +13,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import SqlCatalog, SqlPrepared
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.varied_sql import SQL
-from splitbrain.harness.core.verdict import Anomaly, Sql, Statement
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Sql, Statement
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 

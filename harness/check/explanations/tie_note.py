@@ -6,7 +6,7 @@ The order of the lines then decides. With a coarse clock, and lines that were so
 from __future__ import annotations
 
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 

@@ -17,7 +17,7 @@ from splitbrain.harness.core.events.primaries import GroupsFound
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.reach import SUBJECTS, Reach, Unreached
+from splitbrain.harness.core.records.reach import SUBJECTS, Reach, Unreached
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 from splitbrain.harness.store.results import Results
 

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 
 from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.registry import collect_declarations, is_registered
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.settings.registry import collect_declarations, is_registered
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.results import Results
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.records.not_leader import is_not_leader
 
 
 def find_excused_followers(final_ops: Iterable[Op]) -> set[str]:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.harness.core.registry import collect_declarations
+from splitbrain.harness.core.settings.registry import collect_declarations
 from splitbrain.harness.core.util.formatting import format_count, format_percent
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 
 ON_NO_NODE, ON_SOME_NODES = "on-no-node", "on-some-nodes"  # kinds of `lost-write`
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.status import StatusRules
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assertions import read_assertions
 from splitbrain.harness.store.results import Results

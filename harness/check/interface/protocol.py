@@ -14,12 +14,12 @@ import msgspec
 
 from splitbrain.harness.check.timeline.node_changes import list_remaining_servers
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.behind import list_application_nodes
+from splitbrain.harness.core.decisions.behind import list_application_nodes
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.status import StatusSample
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.settings.registry import find, list_registered
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.seen import Seen
 from splitbrain.harness.store.assertions import AssertionRecord

@@ -29,7 +29,7 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util import memory
 from splitbrain.harness.core.util.child_process import fork_with_pipe
 from splitbrain.harness.core.util.platforms import is_linux
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 MEMORY_POLL_S = 0.2  # interval between checks of free memory
 IN_PROCESS_TIMEOUT_S = 2.0  # for a job that runs without a child, in an expendable process

@@ -16,9 +16,7 @@ from splitbrain.harness.check.interface.inside import read_inside
 from splitbrain.harness.check.interface.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.check.timeline.node_changes import list_remaining_servers
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.behind import list_application_nodes
-from splitbrain.harness.core.durations import LIMITS, name_limit_option, parse_limit
+from splitbrain.harness.core.decisions.behind import list_application_nodes
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events
@@ -29,7 +27,9 @@ from splitbrain.harness.core.events.subject import Overwrites, Promised
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import LIMITS, name_limit_option, parse_limit
+from splitbrain.harness.core.settings.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.logs import RunLogs, ServiceLines

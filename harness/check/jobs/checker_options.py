@@ -8,13 +8,13 @@ from inspect import signature
 from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option, get_options
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.settings.options import Option, get_options
 
 
 def get_checker_options(name: str) -> Mapping[str, Option]:
     """Return the options of a checker that users may set."""
-    from splitbrain.harness.core.registry import find
+    from splitbrain.harness.core.settings.registry import find
 
     return get_options(find("checkers", name))
 
@@ -30,7 +30,7 @@ def check_options_are_known(specs: Sequence[CheckerSpec], request: CheckRequest)
 
 def make_checker(spec: CheckerSpec, request: CheckRequest) -> Checker:
     """Construct the checker with the spec's options, overridden by those that the user set."""
-    from splitbrain.harness.core.registry import find
+    from splitbrain.harness.core.settings.registry import find
 
     accepted = get_checker_options(spec.name)
     user_options = dict(request.options)

@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
-from splitbrain.harness.core.checker_rulings import list_findings
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.rulings import Scope
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.checker_rulings import list_findings
+from splitbrain.harness.core.verdicts.rulings import Scope
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 # The checkers whose findings need neither the clients nor their data
 SEEN_WITHOUT_CLIENTS = ("unexpected-exit", "assertions", "stays-down")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.row_events import ROW_LOAD, ROW_READS
+from splitbrain.harness.core.records.row_events import ROW_LOAD, ROW_READS
 from splitbrain.harness.store.plan import Plan
 
 SET_WORKLOADS = ("set", "write-once")

@@ -13,7 +13,7 @@ import msgspec
 
 from splitbrain.harness.check.known.key_facts import Facts
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 
 RISKY, SAFE = SIDES = ("risky", "safe")
 

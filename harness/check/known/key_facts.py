@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results

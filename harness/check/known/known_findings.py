@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.protocols.varied_sql import SQL
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.verdict import Known
+from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.verdicts.verdict import Known
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
@@ -135,7 +135,7 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
 
 def _has_same_load(plan: Plan, risky: RunArguments) -> bool:
     """Return whether the workload has the finding's options. A stored plan also lists those that the target sets by itself."""
-    from splitbrain.harness.core.target_loading import load_target_class
+    from splitbrain.harness.core.decisions.target_loading import load_target_class
 
     try:
         defaults = load_target_class(risky.target).workload_options.get(plan.workload, {})
@@ -182,8 +182,8 @@ def _is_off(value: Any) -> bool:
 
 def _get_option_default(target: str, option: str) -> str:
     """Return the default of a target's option as text, or "" if it is unknown."""
+    from splitbrain.harness.core.decisions.target_loading import load_target_class
     from splitbrain.harness.core.protocols.target import get_declared_options
-    from splitbrain.harness.core.target_loading import load_target_class
 
     try:
         declared = get_declared_options(load_target_class(target))

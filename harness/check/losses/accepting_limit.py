@@ -6,8 +6,8 @@ from pathlib import Path
 
 from splitbrain.harness.check.jobs.case import AVAILABILITY, Case
 from splitbrain.harness.check.losses.load_edges import doubt_length
-from splitbrain.harness.core.durations import ANY_LOSS, widen_bound
-from splitbrain.harness.core.fault_costs import ACCEPTING_LIMIT
+from splitbrain.harness.core.settings.durations import ANY_LOSS, widen_bound
+from splitbrain.harness.core.verdicts.fault_costs import ACCEPTING_LIMIT
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
 

@@ -8,9 +8,9 @@ from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.check.interface.protocol import CheckContext, Checker
 from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 WORKLOAD_HINT = "use --workload set, write-once, list-append, ack-queue or log"

@@ -18,9 +18,9 @@ from splitbrain.harness.check.losses.accepting_limit import add_accepting_limit
 from splitbrain.harness.check.losses.loss_windows import LAG_NS
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.events.load import Behind
-from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
+from splitbrain.harness.core.verdicts.verdict import Loss
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from math import inf
 
 from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.core.fault_costs import LOSS_UNDECIDED
-from splitbrain.harness.core.verdict import Loss, Reason
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_UNDECIDED
+from splitbrain.harness.core.verdicts.verdict import Loss, Reason
 
 MIN_SURVIVING_NS = 500_000_000  # a loss has a known length if the writes of this much time before and after it survived
 LONGER_START_HINT = "let the load run for longer than the accepted loss before the first fault, with --healthy; or give --max-loss any"

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from splitbrain.harness.check.losses.fault_costs import FaultLoss, measure_loss
 from splitbrain.harness.check.losses.moments import MIN_BURST_PAUSE_NS
 from splitbrain.harness.check.timeline.windows import Suspect
-from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
 
 MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss, and faults that are this close cause one failover
 MAX_SPACING_S = 0.25  # a longer time without any acknowledgement ends a span, since no fault need answer for it

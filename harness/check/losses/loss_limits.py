@@ -9,13 +9,13 @@ from splitbrain.harness.check.losses.fault_costs import FaultLoss, add_losses
 from splitbrain.harness.check.losses.load_edges import doubt_length
 from splitbrain.harness.check.losses.loss_division import MAX_PAUSE_S, Stretch, list_stretches
 from splitbrain.harness.check.losses.loss_windows import has_line_with_limit
-from splitbrain.harness.core.durations import ANY_LOSS, ANY_LOSS_S, format_upper_bound, parse_limit
-from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.core.decisions.erasure import read_erasure
 from splitbrain.harness.core.events.primaries import FailoverTimes
-from splitbrain.harness.core.fault_costs import LOSS_UNDECIDED, FaultCost
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.settings.durations import ANY_LOSS, ANY_LOSS_S, format_upper_bound, parse_limit
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import AtEnd, Loss, Reason
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_UNDECIDED, FaultCost
+from splitbrain.harness.core.verdicts.verdict import AtEnd, Loss, Reason
 
 UNDIVIDED = Reason(
     LOSS_UNDECIDED,

@@ -27,8 +27,8 @@ from splitbrain.harness.check.timeline.intervals import list_turns
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.events.load import Behind, WritesSampled
 from splitbrain.harness.core.events.recovery import FinalWaitEnded
-from splitbrain.harness.core.verdict import Loss
-from splitbrain.harness.core.write_samples import WriteSample
+from splitbrain.harness.core.records.write_samples import WriteSample
+from splitbrain.harness.core.verdicts.verdict import Loss
 from splitbrain.harness.history.history import History
 
 log = logging.getLogger(__name__)

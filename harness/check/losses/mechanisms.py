@@ -13,9 +13,9 @@ from typing import NamedTuple
 from splitbrain.harness.check.losses.write_fates import Fates, Write
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.fixes import Mechanism
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.full_disk import MET_FIELD
+from splitbrain.harness.core.verdicts.fixes import Mechanism
 
 SECOND = 1_000_000_000
 LAG_NS = 2 * SECOND  # how far a replica may lag without a fault, and how long a deposed primary may serve between two polls

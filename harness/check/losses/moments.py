@@ -14,8 +14,8 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.core.fault_costs import Burst
-from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.core.verdicts.fault_costs import Burst
+from splitbrain.harness.core.verdicts.verdict import Loss
 from splitbrain.harness.history.history import History
 
 MIN_BURST_PAUSE_NS = 500_000_000

@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.records.write_samples import WriteSample
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.core.write_doubts import CONFLICT
-from splitbrain.harness.core.write_samples import WriteSample
+from splitbrain.harness.core.verdicts.verdict import Reason
+from splitbrain.harness.core.verdicts.write_doubts import CONFLICT
 from splitbrain.harness.history.history import History
 
 SAMPLED_LOSS, SAMPLED_DELAY = "sampled-loss", "sampled-delay"

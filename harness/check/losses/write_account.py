@@ -24,8 +24,8 @@ from splitbrain.harness.check.losses.sampled_misses import SampledMisses
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import LateWritesAwaited, WritesInDoubt
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import CUT_SHORT, AtEnd, Reason, Verdict
-from splitbrain.harness.core.write_doubts import CONFLICT, EXPIRY, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdicts.write_doubts import CONFLICT, EXPIRY, INCOMPLETE, WriteDoubt
 from splitbrain.harness.history.history import History
 
 NOT_READ = Reason("no-final-read", "no final read covers them")

@@ -18,7 +18,7 @@ from splitbrain.harness.check.timeline.phases import find_final_start
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.events.load import Behind
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.history.history import Call, History
 
 MAX_SAMPLE = 1_000

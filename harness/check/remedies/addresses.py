@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator, Sequence
 
 from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.store.results import Results
 
 MECHANISM = "old-address"

@@ -9,10 +9,10 @@ from splitbrain.harness.core.events.primaries import NoFailoverManager, PrimaryD
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fault_costs import FaultCost
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
-from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.core.records.row_events import ROW_LOAD
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.store.accepted_rows import OUTAGE_TYPES
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results

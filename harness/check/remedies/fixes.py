@@ -21,9 +21,9 @@ from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import RisksRead, SettingsOverridden
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
-from splitbrain.harness.core.fixes import Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.repairs import TORN_FILE
+from splitbrain.harness.core.verdicts.fixes import Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.erasure import Erasure
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.decisions.erasure import Erasure
 from splitbrain.harness.core.util.formatting import format_name_list
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 
 COST = "the server is down once, and its service cannot be scaled"
 PRESENT_NAME = Change(obstacle="the name must be that of your running container, which a copy does not have")

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import Evidence
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.core.fixes import Fix, FoundRisk
 from splitbrain.harness.core.protocols.repairs import FULL_DISK, MECHANISMS, RESTART, Repair
-from splitbrain.harness.core.registry import collect_from_targets
+from splitbrain.harness.core.settings.registry import collect_from_targets
+from splitbrain.harness.core.verdicts.fixes import Fix, FoundRisk
 from splitbrain.harness.store.results import Results
 
 BROKEN_NODE_TYPES = frozenset({"not-recovered", "unexpected-exit"})

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Sequence
 from splitbrain.harness.check.remedies.fixes import list_spreading_risks
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import get_nodes
-from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
+from splitbrain.harness.core.records.restarts import ANY_EXIT, RESTART_PROGRAM, Host
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"

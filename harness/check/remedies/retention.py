@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.timeline.recycled_logs import PrimaryLog, list_primary_logs
-from splitbrain.harness.core.fixes import Fix, Risk
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.fixes import Fix, Risk
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.store.results import Results
 
 RECYCLED_LOG = "recycled-log"  # the mechanism of these fixes

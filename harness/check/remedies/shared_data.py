@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import Subject
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 
 COST = "the servers are down once, and each replica copies its data anew"
 OWN_CHOICE = Change(obstacle="only you know whose data the shared files should remain")

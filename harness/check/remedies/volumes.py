@@ -9,12 +9,12 @@ from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.remedies.host_names import list_host_name_fixes
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER
-from splitbrain.harness.core.erasure import Erasure, Place, explains_loss, read_erasure
+from splitbrain.harness.core.decisions.erasure import Erasure, Place, explains_loss, read_erasure
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.projects import Backing, ServiceStorage
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.util.formatting import format_name_list
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.store.results import Results
 
 MECHANISM, PROGRAM = "recreation", "volume"

@@ -12,11 +12,11 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.projects import AppliedChange, ChangeDoubt, ChangePending, LoginRemoved
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED, read_applied_change
 from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
 from splitbrain.harness.core.util.formatting import format_name_list
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
 
 CHECKER = "applied-change"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.harness.core.events.cluster import LeftBroken
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 
 LEFT_BROKEN = "left-broken"  # the verdict's name, and the code of its reason
 

@@ -14,7 +14,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.events.projects import RestartPolicies
-from splitbrain.harness.core.restarts import KILLED_CODE, Host, RestartPolicy
+from splitbrain.harness.core.records.restarts import KILLED_CODE, Host, RestartPolicy
 from splitbrain.harness.store.results import Results
 
 KILLING_FAULTS = ("kill", "restart")

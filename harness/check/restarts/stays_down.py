@@ -15,14 +15,14 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.remedies import addresses
 from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
 from splitbrain.harness.check.restarts.left_down import add_cure, note_left_down
+from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
-from splitbrain.harness.core.restarts import STAYS_DOWN, Absentee, Boot, Fate, Host
+from splitbrain.harness.core.records.restarts import STAYS_DOWN, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
 
 UNDECIDED_HINT = "read its log; if it is only slow, allow more time: -o ready_timeout=SECONDS"

@@ -1,7 +1,7 @@
 """Lists the rules for one run or history.
 
 A rule takes the `Evidence` and returns findings, doubts and waivers. It sees no other rule's output, so the order of the list only affects
-the order in which reasons are shown. The checkers' own findings and doubts need no rule: see `core/checker_rulings.py`.
+the order in which reasons are shown. The checkers' own findings and doubts need no rule: see `core/verdicts/checker_rulings.py`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from splitbrain.harness.check.rules.stray_load import doubt_stray_load
 from splitbrain.harness.check.rules.tracing_harm import doubt_harmful_tracing, doubt_lost_tracer
 from splitbrain.harness.check.rules.unfinished_steps import doubt_unfinished_change, doubt_unfinished_recreation
 from splitbrain.harness.check.rules.unsettled_file import doubt_missing_fields, doubt_uncertain_init
-from splitbrain.harness.core.rulings import Ruling
+from splitbrain.harness.core.verdicts.rulings import Ruling
 
 Rule = Callable[[Evidence], Iterable[Ruling]]
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from splitbrain.harness.check.explanations.run_facts import ERROR_FILE, describe_early_end
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.core.events.run import HookFailed, RunCrashed
-from splitbrain.harness.core.rulings import Doubt
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason
 
 
 def doubt_early_end(evidence: Evidence) -> Iterator[Doubt]:

@@ -15,12 +15,12 @@ from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import SEEN_WITHOUT_CLIENTS, Evidence
 from splitbrain.harness.check.timeline.node_changes import find_unfair_change
-from splitbrain.harness.core.checker_rulings import list_violations
 from splitbrain.harness.core.events.cluster import Figures
 from splitbrain.harness.core.events.exits import DataDiscarded
 from splitbrain.harness.core.op import INVOKE
-from splitbrain.harness.core.rulings import Doubt, Scope
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.checker_rulings import list_violations
+from splitbrain.harness.core.verdicts.rulings import Doubt, Scope
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 DATA_DISCARDED, NODES_CHANGED = "data-discarded", "nodes-changed"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.core.events.subject import Gaps
-from splitbrain.harness.core.rulings import Doubt
+from splitbrain.harness.core.verdicts.rulings import Doubt
 
 
 def doubt_gaps(evidence: Evidence) -> Iterator[Doubt]:

@@ -15,7 +15,7 @@ from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.losses.loss_windows import STRICT_MODELS
 from splitbrain.harness.check.rules.nothing_observed import NOTHING_OBSERVED
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.store.accepted_rows import LOST_WRITE
 from splitbrain.harness.store.plan import read_plan
 

@@ -16,11 +16,11 @@ from splitbrain.harness.check.jobs.case import AVAILABILITY
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.losses.erasing import WORKLOAD_HINT, CountsLosses, check_without_losses
 from splitbrain.harness.check.losses.loss_windows import has_loss_limit
-from splitbrain.harness.core.checker_rulings import list_rulings
-from splitbrain.harness.core.durations import parse_limit
-from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED, FaultCost
-from splitbrain.harness.core.rulings import Doubt, Ruling, Waiver
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.settings.durations import parse_limit
+from splitbrain.harness.core.verdicts.checker_rulings import list_rulings
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED, FaultCost
+from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, Waiver
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 
 MAX_LOSS = "max-loss"
 

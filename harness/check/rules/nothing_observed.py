@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from splitbrain.harness.check.interface.observed import has_observations
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.rulings import Doubt
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 NOTHING_OBSERVED = Reason("nothing-observed", "no successful operation wrote or returned any data, so nothing was observed")
 

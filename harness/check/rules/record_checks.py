@@ -11,8 +11,8 @@ from splitbrain.harness.check.restarts.stays_down import check_reboots
 from splitbrain.harness.check.rules.lost_keys import LOST_KEYS, check_lost_keys
 from splitbrain.harness.check.safeguards.dead_answers import ANSWERED_WHILE_DOWN, check_dead_answers
 from splitbrain.harness.check.safeguards.doubtful_replies import check_missing_ids
-from splitbrain.harness.core.rule_lists import describe_failed_rule
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.rule_lists import describe_failed_rule
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 RECORD_CHECKS: dict[str, Callable[[Case, CheckRequest], dict[str, Verdict]]] = {
     LEFT_BROKEN: lambda case, _: check_left_broken(case.context.log),

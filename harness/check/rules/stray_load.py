@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import SEEN_WITHOUT_CLIENTS, Evidence
 from splitbrain.harness.core.events.load import StrayLoad
-from splitbrain.harness.core.rulings import Doubt, Scope
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt, Scope
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 STRAY_LOAD = "stray-load"
 HINT = "make the client use only the endpoints that it is given, or the servers advertise their own addresses"

@@ -15,8 +15,8 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.events.faults import Traced, TracerLost
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.rulings import ALL, Doubt
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import ALL, Doubt
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
 HARMED, TRACER_LOST = "harmed-by-tracing", "tracer-lost"

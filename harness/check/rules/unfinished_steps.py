@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.core.events.projects import ChangeDoubt, RecreationDoubt
-from splitbrain.harness.core.rulings import Doubt
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 
 def doubt_unfinished_recreation(evidence: Evidence) -> Iterator[Doubt]:

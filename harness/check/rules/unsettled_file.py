@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.checker_rulings import list_violations
-from splitbrain.harness.core.rulings import Doubt, Scope
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.checker_rulings import list_violations
+from splitbrain.harness.core.verdicts.rulings import Doubt, Scope
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 MISSING_FIELDS, AMBIGUOUS_HISTORY = "missing-fields", "ambiguous-history"
 PRINTED_HINT = "check the run's history.edn or test.jepsen"

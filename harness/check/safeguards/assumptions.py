@@ -21,7 +21,7 @@ from splitbrain.harness.check.jobs.case import Case, CheckRequest, is_builtin_ch
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.verdict import Anomaly, Verdict, worst_verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict, worst_verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 

@@ -14,8 +14,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from splitbrain.harness.check.jobs.case import STATS, Case
-from splitbrain.harness.core.rulings import ALL, Doubt, decide
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import ALL, Doubt, decide
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.time_order import Precedence, TimeOrder, find_time_order, sort_by_time
 from splitbrain.harness.store.results import Results

@@ -30,7 +30,7 @@ from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.primaries import RoleAnswer
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 ANSWERED_WHILE_DOWN = "answered-while-down"

@@ -16,10 +16,10 @@ from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import Case, CheckRequest, is_builtin_check
 from splitbrain.harness.check.witnesses.verify import check_conforming
-from splitbrain.harness.core.checker_rulings import list_violations
 from splitbrain.harness.core.op import DOUBTFUL_REPLY, INFO, MISSING_ID, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.checker_rulings import list_violations
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key
 

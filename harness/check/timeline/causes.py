@@ -12,7 +12,7 @@ from typing import NamedTuple
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, select_active
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.events.collection import GivenEvents
-from splitbrain.harness.core.verdict import Downtime
+from splitbrain.harness.core.verdicts.verdict import Downtime
 from splitbrain.harness.history.history import History
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
-from splitbrain.harness.core.verdict import ROLE, SERVING, Downtime
+from splitbrain.harness.core.verdicts.verdict import ROLE, SERVING, Downtime
 
 
 def find_downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str], serving: Collection[str] = ()) -> list[Downtime]:

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.impact import IMPACT_FIELD, Impact
-from splitbrain.harness.core.registry import is_registered
+from splitbrain.harness.core.settings.registry import is_registered
 
 _IMPACTS_OF_KINDS = (
     (("kill", "stop", "restart"), Impact(state="down", crashes=True)),
@@ -56,7 +56,7 @@ def _ask_registered_fault(kind: str, params: dict[str, Any]) -> Impact:
     """Return what an installed fault declares, or else what its mechanism implies. Code from a user's file is never loaded."""
     if not is_registered("faults", kind):
         return UNKNOWN_IMPACT
-    from splitbrain.harness.core.protocols.fault import load_fault_class  # it imports asyncio, which a small check would notice
+    from splitbrain.harness.core.nemesis.fault import load_fault_class  # it imports asyncio, which a small check would notice
 
     fault = load_fault_class(kind)()
     if (declared := fault.get_impact(params)) is not None:
@@ -67,7 +67,7 @@ def _ask_registered_fault(kind: str, params: dict[str, Any]) -> Impact:
 
 @cache
 def _find_impact_of_effect(effect: str) -> Impact:
-    from splitbrain.harness.core.protocols.fault import load_fault_class
+    from splitbrain.harness.core.nemesis.fault import load_fault_class
 
     alike = (impact for kind, impact in UNRECORDED_IMPACTS.items() if load_fault_class(kind).effect == effect)
     return next(alike, UNKNOWN_IMPACT)

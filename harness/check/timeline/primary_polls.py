@@ -18,7 +18,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import Shards
 from splitbrain.harness.core.events.primaries import GroupsFound, PrimaryChanged, TermBegan, TermEnded
 from splitbrain.harness.core.events.run import PhaseBegan
-from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.core.verdicts.verdict import Primaries
 
 # Its fields are `primaries`, `before`, `unseen_s` and, unless an earlier release stored it, `before_faults`.
 FIRST_POLLS_NS = 5_000_000_000  # time for two polls that time out, and the next one

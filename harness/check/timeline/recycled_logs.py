@@ -9,7 +9,7 @@ import msgspec
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING, OUTCOMES_FIELD, Recycling
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 LOG_HELD = "log-held"
 

@@ -21,7 +21,7 @@ from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, 
 from splitbrain.harness.check.timeline.windows import Suspect, list_suspects
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events, GivenEvents
-from splitbrain.harness.core.verdict import Downtime, Primaries
+from splitbrain.harness.core.verdicts.verdict import Downtime, Primaries
 from splitbrain.harness.history.history import History
 
 

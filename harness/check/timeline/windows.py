@@ -16,7 +16,7 @@ from splitbrain.harness.check.timeline.node_states import Absence
 from splitbrain.harness.check.timeline.primary_polls import Term
 from splitbrain.harness.check.timeline.primary_terms import list_primaries_at
 from splitbrain.harness.core.op import INFO
-from splitbrain.harness.core.verdict import Downtime
+from splitbrain.harness.core.verdicts.verdict import Downtime
 from splitbrain.harness.history.history import History
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.check.interface.signature import Convert, Signature
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, has_tuple_results, is_keyed_by_tuples, is_keyed_txn, is_pair
 

@@ -22,7 +22,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Checker
 from splitbrain.harness.check.interface.signature import get_signature
 from splitbrain.harness.check.witnesses.parse_cache import ParseCache, use_parse_cache
 from splitbrain.harness.core.errors import HistoryError, TooManyOrders, summarize_error
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; empty if it has no verifier
@@ -99,7 +99,7 @@ def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verd
     check_owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
     own_verifier = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
     if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own_verifier is None and check_owner.__module__.startswith(BUILTIN_PREFIX)):
-        from splitbrain.harness.core.registry import find
+        from splitbrain.harness.core.settings.registry import find
 
         attempts_for = find("verifiers", "shipped")(checker, history, verdict.anomalies).attempts
         blame = "a bug in Splitbrain, not in the tested system; please report it with this history"

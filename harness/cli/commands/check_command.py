@@ -17,8 +17,8 @@ from splitbrain.harness.cli.options import resolve_history_path, validate_reques
 from splitbrain.harness.cli.output_files import JUNIT, check_output_file
 from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict
 from splitbrain.harness.core.errors import UsageError, format_error
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.store.results import Results, make_error_results
 
 if TYPE_CHECKING:

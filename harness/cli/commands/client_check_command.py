@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 import os
 
-from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
-from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.clusters.survey.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
+from splitbrain.harness.clusters.survey.client_site import site_at_addresses
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.formatting import format_count
 
 

@@ -18,16 +18,16 @@ import msgspec
 
 from splitbrain.harness.cli.options import parse_duration_option, parse_key_values
 from splitbrain.harness.cli.stored_verdict import require_history
-from splitbrain.harness.clusters.client_site import ClientSite, site_at_addresses
-from splitbrain.harness.clusters.detection import can_detect
 from splitbrain.harness.clusters.replicas.compare import Comparison, build_difference_table, compare_replicas, summarize_comparison
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
+from splitbrain.harness.clusters.survey.client_site import ClientSite, site_at_addresses
+from splitbrain.harness.clusters.survey.detection import can_detect
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import Untrusted
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.registry import Untrusted
 from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
 from splitbrain.harness.store.resolve import make_target
@@ -139,11 +139,11 @@ def _locate_nodes(plan: Plan, target: Target, options: DiffOptions, folder: Path
             f"nodes of the {plan.cluster} cluster cannot be found from a run",
             way_out=f"give their addresses: splitbrain diff {plan.target} H,H",
         )
-    from splitbrain.harness.clusters.docker.engine import RUN
-    from splitbrain.harness.clusters.docker.read_only import open_containers
+    from splitbrain.harness.clusters.docker.attached.read_only import open_containers
+    from splitbrain.harness.clusters.docker.engine.engine import RUN
 
     if plan.attach and can_detect(target):
-        from splitbrain.harness.clusters.docker.project import open_detected_nodes
+        from splitbrain.harness.clusters.docker.attached.project import open_detected_nodes
 
         return open_detected_nodes(plan.attach, target)
     is_our_cluster = folder is not None and not plan.attach

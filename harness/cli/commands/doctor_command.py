@@ -11,7 +11,7 @@ import sys
 from splitbrain.harness.cli.doctor_faults import print_diagnoses, print_faults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Ssh
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 
 
 def doctor_command(ssh: Ssh, cluster: str = "") -> int:

@@ -18,12 +18,12 @@ from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.output_files import GRAPH, HISTORY, check_history_output, check_output_file
 from splitbrain.harness.cli.stored_verdict import choose_history_run, use_stored_verdict
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import UntrustedCodeError
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.registry import UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines, format_times
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.experiments.crash_names import name_crash
 from splitbrain.harness.history.write import write_history
 from splitbrain.harness.report.crashes import CRASH

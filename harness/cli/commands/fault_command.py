@@ -15,10 +15,10 @@ import msgspec
 
 from splitbrain.harness.cli.options import check_seed, parse_duration_option, parse_json_options, split_list_option
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
-from splitbrain.harness.core.options import get_options
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.registry import find, is_registered, list_registered
+from splitbrain.harness.core.settings.options import get_options
+from splitbrain.harness.core.settings.registry import find, is_registered, list_registered
 from splitbrain.harness.store.plan import Plan, check_attach
 
 _FAILOVER_MULTIPLE = re.compile(r"\d\s*T\b")  # a duration in multiples of the failover time, such as "3T"

@@ -12,17 +12,17 @@ import re
 from collections.abc import Callable
 from functools import partial
 
+from splitbrain.harness.apps.recording.state.journal import list_journals
+from splitbrain.harness.apps.scenarios.stores.drivers import check_drivers
 from splitbrain.harness.cli.commands.heal_scope import Scope, read_manifests
-from splitbrain.harness.clusters.admission import can_ask, is_agreed
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
+from splitbrain.harness.clusters.survey.admission import can_ask, is_agreed
 from splitbrain.harness.clusters.url.session import describe_dead_run
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Say, Ssh
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.formatting import escape_line, format_count
-from splitbrain.harness.recording.state.journal import list_journals
-from splitbrain.harness.scenarios.stores.drivers import check_drivers
 from splitbrain.harness.store.resolve import load_cluster_class
 
 Heal = Callable[[bool, Say], tuple[int, int]]  # (also live runs, print) -> the counts (removed, failed)
@@ -99,7 +99,7 @@ class _Healing:
         run_ids = {folder.name for folder in list_journals() if self._covers(folder.name)} - skipped
         if not run_ids:
             return
-        from splitbrain.harness.recording.state.healing import heal_data
+        from splitbrain.harness.apps.recording.state.healing import heal_data
 
         removed, self._failed["data"] = heal_data(confirmed, self._log_escaped, run_ids)
         self._removed += removed

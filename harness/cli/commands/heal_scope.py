@@ -11,16 +11,16 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.apps.recording.state.journal import Manifest, list_journals, read_manifest
 from splitbrain.harness.clusters.attached.records import list_records
-from splitbrain.harness.clusters.docker.attach import resolve_project
-from splitbrain.harness.clusters.docker.project_runs import find_copies, find_halting_runs, read_project_runs
+from splitbrain.harness.clusters.docker.attached.attach import resolve_project
+from splitbrain.harness.clusters.docker.cleanup.project_runs import find_copies, find_halting_runs, read_project_runs
 from splitbrain.harness.clusters.kubernetes.record import RECORDS_FOLDER
-from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.events.projects import CopyAttached
-from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.urls import is_url
-from splitbrain.harness.recording.state.journal import Manifest, list_journals, read_manifest
+from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.settings.compose_option import split_compose_files
+from splitbrain.harness.core.settings.urls import is_url
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.store.assessment import list_part_folders
 from splitbrain.harness.store.events import read_events

@@ -18,12 +18,12 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.isolation import IsolationTable, MeasuresIsolation
 from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.private_folders import create_private_folder
@@ -129,7 +129,7 @@ def _open_session(plan: Plan, target: Target, run_id: str, confirmed: bool) -> A
         from splitbrain.harness.clusters.kubernetes.maintenance import open_pod_session
 
         return open_pod_session(plan.attach, target, run_id)
-    from splitbrain.harness.clusters.docker.session import open_project_session
+    from splitbrain.harness.clusters.docker.attached.session import open_project_session
 
     return open_project_session(plan.attach, target, run_id)
 

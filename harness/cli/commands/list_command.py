@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.options import get_options
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.runs import list_stored_runs
 

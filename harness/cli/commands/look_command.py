@@ -21,9 +21,9 @@ from splitbrain.harness.cli.diagnostics.starting_file import format_starting_fil
 from splitbrain.harness.cli.diagnostics.system_lines import format_system_lines
 from splitbrain.harness.cli.system_files import check_origin
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.preparation.application import Api, format_application, read_openapi_option
 from splitbrain.harness.run.preparation.consent import SYSTEM_FILE_HINT

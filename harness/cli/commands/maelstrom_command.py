@@ -23,7 +23,7 @@ from splitbrain.harness.cli.commands.run_command import run_and_report
 from splitbrain.harness.cli.options import check_seed, split_list_option
 from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import check_consistency, find
+from splitbrain.harness.core.settings.registry import check_consistency, find
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import decode_text
 from splitbrain.harness.experiments.repeats import derive_seed

@@ -27,11 +27,11 @@ from splitbrain.harness.core.errors import (
     format_error,
     summarize_error,
 )
-from splitbrain.harness.core.rulings import Doubt, Ruling, decide
-from splitbrain.harness.core.undecided import Undecided, select_commonest
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.platforms import require_linux
-from splitbrain.harness.core.verdict import OTHER_REASON, SCHEMA_VERSION, Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, decide
+from splitbrain.harness.core.verdicts.undecided import Undecided, select_commonest
+from splitbrain.harness.core.verdicts.verdict import OTHER_REASON, SCHEMA_VERSION, Reason
 from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.record import played_orders

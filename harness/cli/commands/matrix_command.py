@@ -14,9 +14,9 @@ from typing import NamedTuple
 from splitbrain.harness.cli.commands.resumable import Series, print_cells
 from splitbrain.harness.cli.options import check_seed
 from splitbrain.harness.compiled.parallel import count_cores
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, UsageError
 from splitbrain.harness.core.protocols.private_targets import TeachingStore
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.batch import count_parallel_runs
 from splitbrain.harness.experiments.matrix import SIDES, SINGLE_RUN_SIDES, Row, read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, measure_side, read_measurements, replace

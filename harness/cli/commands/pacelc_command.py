@@ -18,8 +18,8 @@ import msgspec
 from splitbrain.harness.cli.options import check_seed, parse_key_values
 from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, SetupError, UsageError
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.private_folders import create_in_store
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.store.plan import Plan
 
 GIVEN = "given"  # the level defined by -o alone
@@ -84,8 +84,8 @@ def _level_to_json(level: Any) -> dict[str, Any]:
 
 def _prepare_plans(arguments: PacelcOptions) -> tuple[dict[str, Plan], Path]:
     """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
+    from splitbrain.harness.core.decisions.target_loading import load_target_class
     from splitbrain.harness.core.protocols.target import get_failover_time
-    from splitbrain.harness.core.target_loading import load_target_class
     from splitbrain.harness.experiments.pacelc.level import DEADLINE_S, check_time, format_pacelc_schedule
     from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target
 

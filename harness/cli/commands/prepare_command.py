@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import sys
 
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.target import get_failover_time
 
 

@@ -30,13 +30,13 @@ def is_recording(options: Mapping[str, Any], explicit: set[str]) -> bool:
 
 def build_recorded_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> Run:
     """Return the run that the options ask for. Its copy lasts as long as `resources`. Raise UsageError for options that do not fit."""
-    from splitbrain.harness.recording.accepted import load_accepted
-    from splitbrain.harness.recording.command import check_command
-    from splitbrain.harness.recording.on_copy import refuse_running_original
-    from splitbrain.harness.recording.planning import check_selection
-    from splitbrain.harness.recording.runs import RecordedRun, Wishes, suggest_recording_on_copy
-    from splitbrain.harness.scenarios.campaign import Settings
-    from splitbrain.harness.scenarios.runs import confirm_running_application
+    from splitbrain.harness.apps.recording.accepted import load_accepted
+    from splitbrain.harness.apps.recording.command import check_command
+    from splitbrain.harness.apps.recording.on_copy import refuse_running_original
+    from splitbrain.harness.apps.recording.planning import check_selection
+    from splitbrain.harness.apps.recording.runs import RecordedRun, Wishes, suggest_recording_on_copy
+    from splitbrain.harness.apps.scenarios.campaign import Settings
+    from splitbrain.harness.apps.scenarios.runs import confirm_running_application
 
     command = options.get("command")
     if options["target"] or options["urls"]:

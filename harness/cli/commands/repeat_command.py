@@ -17,11 +17,11 @@ import msgspec
 
 from splitbrain.harness.cli.commands.scenario_command import build_trial_repeat
 from splitbrain.harness.cli.stored_verdict import read_results
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, UsageError, format_error
-from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.target_loading import load_target_class
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines, format_count
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.experiments.fix_check import MAX_RUNS, FixVerdict, Series, Symptom, append_series, decide_fixed, read_series
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run, run_plan
 from splitbrain.harness.report.kinds import make_report

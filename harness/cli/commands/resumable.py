@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.private_folders import create_private_folder
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.experiments.batch import forward_signals, raise_if_refused, run_in_parallel
 from splitbrain.harness.experiments.matrix_results import Measurement
 from splitbrain.harness.experiments.result_rows import add_row, find_stored_folder

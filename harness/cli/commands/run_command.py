@@ -24,7 +24,7 @@ from splitbrain.harness.cli.plan_options import (
     plan_from_options,
 )
 from splitbrain.harness.cli.system_files import is_plan_file, is_system_file, print_expectations
-from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments import single_run

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.apps.scenarios.scenario import Suite
 from splitbrain.harness.cli.option_groups import ProjectOptions
 from splitbrain.harness.cli.plan_fields import apply_options
 from splitbrain.harness.cli.system_files import is_system_file
@@ -18,7 +19,6 @@ from splitbrain.harness.experiments.single_run import Run
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.run.preparation.real_effects import suggest_copy
-from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run
 from splitbrain.harness.store.plan import Plan, check_attach, is_recorded, locate_compose_files, read_plan
 from splitbrain.harness.store.results import Results
@@ -60,7 +60,7 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
             f"{target} is a run of scenarios, which is repeated from their file", way_out="splitbrain run FILE.toml --compose compose.yaml"
         )
     if target.lower().endswith(".toml") and not is_system_file(target):
-        from splitbrain.harness.scenarios.file import is_scenario_file, load_suite
+        from splitbrain.harness.apps.scenarios.file import is_scenario_file, load_suite
 
         if is_scenario_file(target):
             if unused := sorted(explicit - OPTIONS):
@@ -76,8 +76,8 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
 
 def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> Run:
     """Return the run that the options ask for."""
-    from splitbrain.harness.scenarios.campaign import Settings
-    from splitbrain.harness.scenarios.runs import ScenarioRun
+    from splitbrain.harness.apps.scenarios.campaign import Settings
+    from splitbrain.harness.apps.scenarios.runs import ScenarioRun
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
     _confirm(suite, plan, options, options["trial"])
@@ -86,7 +86,7 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
 
 
 def _confirm(suite: Suite, plan: Plan, options: Mapping[str, Any], trial: str) -> None:
-    from splitbrain.harness.scenarios.runs import confirm_running_application
+    from splitbrain.harness.apps.scenarios.runs import confirm_running_application
 
     hint = partial(suggest_copy, plan, ["--trial", trial] if trial else [])
     confirm_running_application(suite, plan, hint, accepts_real_effects=options["yes_outside"], is_confirmed=options["yes"])
@@ -110,10 +110,10 @@ def build_trial_repeat(
     folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str]
 ) -> tuple[Plan, Callable[[Plan], Run]]:
     """Return the plan of the user's own stored run, and a function that makes a run of its first finding's trial, from today's file."""
-    from splitbrain.harness.report.scenarios.facts import read_finding
-    from splitbrain.harness.scenarios.campaign import Settings
-    from splitbrain.harness.scenarios.file import load_suite
-    from splitbrain.harness.scenarios.runs import ScenarioRun
+    from splitbrain.harness.apps.report.facts import read_finding
+    from splitbrain.harness.apps.scenarios.campaign import Settings
+    from splitbrain.harness.apps.scenarios.file import load_suite
+    from splitbrain.harness.apps.scenarios.runs import ScenarioRun
 
     if unused := sorted(explicit - REPEAT_OPTIONS):
         raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to a repeat of scenarios", way_out="leave it out")

@@ -24,15 +24,15 @@ from splitbrain.harness.cli.plan_fields import apply_options
 from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.core.durations import LIMITS
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError, format_error
-from splitbrain.harness.core.masking import mask_command, mask_option
 from splitbrain.harness.core.protocols.target import node_names
-from splitbrain.harness.core.target_loading import load_target_class
-from splitbrain.harness.core.undecided import describe_undecided
+from splitbrain.harness.core.secrets.masking import mask_command, mask_option
+from splitbrain.harness.core.settings.durations import LIMITS
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines, format_count
 from splitbrain.harness.core.util.private_folders import create_in_store
+from splitbrain.harness.core.verdicts.undecided import describe_undecided
 from splitbrain.harness.experiments.batch import forward_signals
 from splitbrain.harness.experiments.copy_series import open_copy_series
 from splitbrain.harness.experiments.reductions import list_case_faults

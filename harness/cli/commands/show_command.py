@@ -9,8 +9,8 @@ from typing import Any
 
 from splitbrain.harness.cli.stored_verdict import format_results, read_results, warn_about_untrusted_code
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.options import get_options
-from splitbrain.harness.core.registry import find, list_registered, load_user_class
+from splitbrain.harness.core.settings.options import get_options
+from splitbrain.harness.core.settings.registry import find, list_registered, load_user_class
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
@@ -93,9 +93,9 @@ def _show_fault(cls: Any) -> int:
 
 def _show_target(name: str) -> int:
     from splitbrain.harness.cli.target_promises import format_promises
+    from splitbrain.harness.core.decisions.system_files import FileTarget
+    from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
     from splitbrain.harness.core.protocols.target import get_declared_options
-    from splitbrain.harness.core.system_files import FileTarget
-    from splitbrain.harness.core.target_loading import load_target_class, read_target_options
     from splitbrain.harness.store.resolve import list_supported_workloads
 
     cls = load_target_class(name)

@@ -20,10 +20,10 @@ from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import parse_duration_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.stored_verdict import choose_history_run, read_results, require_history
-from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.clusters.survey.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError
-from splitbrain.harness.core.fault_gate import format_warnings
+from splitbrain.harness.core.nemesis.fault_gate import format_warnings
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.experiments.attached_series import AttachedSeries
 from splitbrain.harness.experiments.batch import forward_signals

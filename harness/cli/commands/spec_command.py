@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from splitbrain.harness.cli.options import parse_key_values
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.experiments import specs
 
 

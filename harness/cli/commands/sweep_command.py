@@ -15,9 +15,7 @@ from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.formatting import print_progress
-from splitbrain.harness.experiments.crash_sweep import SweepRun
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
-from splitbrain.harness.run.crashes.coverage import HasSweepLoad
 from splitbrain.harness.run.planning.crash_needs import explain_unpromised
 from splitbrain.harness.run.progress.live import is_terminal
 from splitbrain.harness.store.crashes import FAULTS, SweepSettings
@@ -25,6 +23,8 @@ from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan, locate_files
 from splitbrain.harness.store.resolve import make_target, supports_workload
 from splitbrain.harness.store.results import Results
+from splitbrain.harness.sweeps.crashes.coverage import HasSweepLoad
+from splitbrain.harness.sweeps.runs import SweepRun
 
 OTHER_OPTIONS = ("jobs", "interval", "random", "shrink", "scheduler")  # of a search for schedules
 DEFAULT_LIMIT_S = 4 * 3600.0  # a sweep that is cut short is unknown, and that of PostgreSQL takes two hours

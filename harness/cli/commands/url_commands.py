@@ -20,15 +20,15 @@ from splitbrain.harness.clusters.url.session import (
     run_preflight,
 )
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import name_limit_option
+from splitbrain.harness.core.decisions.target_loading import find_target_for_url, format_target_options
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import SetupError, UsageError, is_denied
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import find_target_for_url, format_target_options
-from splitbrain.harness.core.url_dialects import KEYWORD_START
-from splitbrain.harness.core.urls import URL_CLUSTER, URL_HINT, is_url, normalize_url, parse_url
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import name_limit_option
+from splitbrain.harness.core.settings.url_dialects import KEYWORD_START
+from splitbrain.harness.core.settings.urls import URL_CLUSTER, URL_HINT, is_url, normalize_url, parse_url
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.hangup import ignore_hangup
 from splitbrain.harness.core.util.user_code import call_hook

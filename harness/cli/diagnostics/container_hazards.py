@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from splitbrain.harness.core.decisions.hazards import Hazards, assume_data, merge_hazards
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.hazards import Hazards, assume_data, merge_hazards
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.run.preparation.survey import inspect_project
 

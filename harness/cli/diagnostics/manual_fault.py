@@ -25,24 +25,24 @@ import msgspec
 
 from splitbrain.harness.cli.diagnostics.container_hazards import select_hazards, survey_containers
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.clusters.admission import confirm_dangerous_faults
 from splitbrain.harness.clusters.backends.damaged_files import damaged_by
-from splitbrain.harness.core.aliases import Aliases, list_node_aliases, resolve_name, resolve_names
+from splitbrain.harness.clusters.survey.admission import confirm_dangerous_faults
+from splitbrain.harness.core.decisions.aliases import Aliases, list_node_aliases, resolve_name, resolve_names
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import AddressChanged, KubernetesReacted, LeftBehind, LeftBroken
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, JobFinished, StartFailed, UnexpectedExit
 from splitbrain.harness.core.events.faults import AgentLost, FaultInterrupted
 from splitbrain.harness.core.events.run import Warned
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import View
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target, node_names
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class

@@ -32,7 +32,7 @@ from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,

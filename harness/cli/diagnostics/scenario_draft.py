@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from splitbrain.harness.core.openapi import FORM, KEY_FIELD, REFERENCE_FIELD, Document, Operation, Sampler, Schema, Template, as_dict
+from splitbrain.harness.apps.scenarios.file import RESERVED, TOP_KEYS
 from splitbrain.harness.run.preparation.application import Api
-from splitbrain.harness.scenarios.file import RESERVED, TOP_KEYS
+from splitbrain.harness.steps.openapi import FORM, KEY_FIELD, REFERENCE_FIELD, Document, Operation, Sampler, Schema, Template, as_dict
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
 PARAMETER = re.compile(r"\{([^{}/]*)\}")

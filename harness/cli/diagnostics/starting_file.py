@@ -9,8 +9,8 @@ import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
-from splitbrain.harness.clusters.entry_points import find_entry_program
-from splitbrain.harness.clusters.known_stores import STORE_OF_PROGRAM, KnownStore
+from splitbrain.harness.clusters.survey.entry_points import find_entry_program
+from splitbrain.harness.clusters.survey.known_stores import STORE_OF_PROGRAM, KnownStore
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
 

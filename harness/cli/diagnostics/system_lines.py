@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
+from splitbrain.harness.core.nemesis.fault import load_fault_class
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.preparation.consent import describe_omitted
 from splitbrain.harness.run.preparation.preview import describe_preview

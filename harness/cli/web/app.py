@@ -29,8 +29,8 @@ from starlette.routing import Route
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.cli.web.listing import Listing, format_csv, list_settings, read_live_state, read_stored_results
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import mask_bytes
-from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError
+from splitbrain.harness.core.secrets.masking import mask_bytes
+from splitbrain.harness.core.settings.registry import ALLOW_CODE, UntrustedCodeError
 from splitbrain.harness.report.assessment.rows import list_table_cells
 from splitbrain.harness.report.fault_costs import list_cost_rows
 from splitbrain.harness.report.kinds import make_report

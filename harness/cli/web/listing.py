@@ -25,8 +25,8 @@ from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.node_names import read_node_labels, read_services
 from splitbrain.harness.core.events.run import PhaseBegan, SweepProgress
-from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.secrets.masking import MASK, mask_option
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.kinds import make_report

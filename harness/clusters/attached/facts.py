@@ -12,7 +12,7 @@ import msgspec
 
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
-from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings
+from splitbrain.harness.core.secrets.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, find_file_assignments, list_read_files
 
 FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user name or password

@@ -16,15 +16,15 @@ from pathlib import Path
 from sys import modules
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
+from splitbrain.harness.core.decisions.node_roles import make_application_cluster, make_target_site
+from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
 from splitbrain.harness.core.events.cluster import LeftOut, LeftOutContainer, Tidied
-from splitbrain.harness.core.node_roles import make_application_cluster, make_target_site
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
-from splitbrain.harness.core.system_files import FileTarget
-from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 

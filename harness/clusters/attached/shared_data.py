@@ -14,7 +14,7 @@ from typing import NamedTuple
 from splitbrain.harness.clusters.attached.data_folders import find_mount_point, is_within
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.shared_data import SharedData
+from splitbrain.harness.core.records.shared_data import SharedData
 
 
 class Server(NamedTuple):

@@ -10,8 +10,8 @@ import contextlib
 import os
 import subprocess
 
-from splitbrain.harness.clusters.callers import SocketAddress, inode_from_inet_diag
 from splitbrain.harness.clusters.clients.unix_sockets import is_own_connection
+from splitbrain.harness.clusters.relays.callers import SocketAddress, inode_from_inet_diag
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.util.procfs import descendants, list_open_files, read_sockets, read_stat
 

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.callers import BY_FAMILY, REQUEST, SOCK_DIAG
+from splitbrain.harness.clusters.relays.callers import BY_FAMILY, REQUEST, SOCK_DIAG
 from splitbrain.harness.core.util.procfs import IPV4_MAPPED, SocketAddress, all_pids, descendants, list_open_files
 
 DUMP, INFO, ONLY_ESTABLISHED = 0x300, 2, 1 << 1  # linux/netlink.h, linux/inet_diag.h

@@ -12,7 +12,7 @@ import socket
 import threading
 from typing import Any
 
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 
 CHUNK = 1 << 16
 _addresses: dict[tuple[int, str], tuple[str, int]] = {}  # (process, socket's path) -> its bridge; a fork has none of the threads

@@ -16,10 +16,10 @@ from functools import partial
 from splitbrain.harness.clusters.backends.client_names import clients_of
 from splitbrain.harness.clusters.clients.own_callers import OwnCallers
 from splitbrain.harness.clusters.clients.unix_sockets import is_own_connection
-from splitbrain.harness.clusters.fault_relay import FaultRelay, Streams
+from splitbrain.harness.clusters.relays.fault_relay import FaultRelay, Streams
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.fault_backend import Pair
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 
 Locate = Callable[[], tuple[str, int]]
 POLL_S, CONNECT_TIMEOUT_S = 0.02, 10.0

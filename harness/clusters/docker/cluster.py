@@ -20,38 +20,39 @@ from splitbrain.harness.clusters.attached import run_data
 from splitbrain.harness.clusters.attached.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.clusters.commands import run_cancellable
-from splitbrain.harness.clusters.docker import damage as docker_damage
-from splitbrain.harness.clusters.docker import folders as docker_folders
-from splitbrain.harness.clusters.docker import images, traced
-from splitbrain.harness.clusters.docker import record as docker_record
-from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.application import locate_application
-from splitbrain.harness.clusters.docker.attach import attach_to
-from splitbrain.harness.clusters.docker.container_settings import register_container_secrets
-from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
-from splitbrain.harness.clusters.docker.copies.mover import describe_moving
-from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
-from splitbrain.harness.clusters.docker.created import CreatedContainers
-from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
-from splitbrain.harness.clusters.docker.entry_point import resolve_entry_point, retrace_proxies
-from splitbrain.harness.clusters.docker.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.attached.application import locate_application
+from splitbrain.harness.clusters.docker.attached.attach import attach_to
+from splitbrain.harness.clusters.docker.attached.entry_point import resolve_entry_point, retrace_proxies
+from splitbrain.harness.clusters.docker.attached.non_members import classify_non_members, detect_members, find_non_members
+from splitbrain.harness.clusters.docker.attached.proxy_backends import find_backends
+from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster
+from splitbrain.harness.clusters.docker.cleanup import damage as docker_damage
+from splitbrain.harness.clusters.docker.cleanup.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
+from splitbrain.harness.clusters.docker.copies.disks.disks_nodes import CopyDisks
+from splitbrain.harness.clusters.docker.copies.faults.mover import describe_moving
+from splitbrain.harness.clusters.docker.copies.faults.tracing import TracedCopy
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.helper import agent_argv, remove_abandoned
 from splitbrain.harness.clusters.docker.exits import OtherRuns
-from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.facts import folders as docker_folders
+from splitbrain.harness.clusters.docker.facts.container_settings import register_container_secrets
+from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
+from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
-from splitbrain.harness.clusters.docker.helper import agent_argv, remove_abandoned
-from splitbrain.harness.clusters.docker.lasting_changes import Baseline
 from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
-from splitbrain.harness.clusters.docker.non_members import classify_non_members, detect_members, find_non_members
-from splitbrain.harness.clusters.docker.proxy_backends import find_backends
-from splitbrain.harness.clusters.docker.removal import remove_run
+from splitbrain.harness.clusters.docker.network.endpoints import FORWARDER, Endpoints
+from splitbrain.harness.clusters.docker.nodes import record as docker_record
+from splitbrain.harness.clusters.docker.nodes import traced
+from splitbrain.harness.clusters.docker.nodes.created import CreatedContainers
+from splitbrain.harness.clusters.docker.nodes.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.nodes.sdk_output import AttachedOutput, CreatedOutput
 from splitbrain.harness.clusters.docker.restarter import DockerRestarter, RestartableCluster
-from splitbrain.harness.clusters.docker.roster import ChangingCluster
-from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, CreatedOutput
-from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
-from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
+from splitbrain.harness.clusters.install.commands import run_cancellable
+from splitbrain.harness.clusters.install.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import AddressChanged, ClusterDescribed, EndpointsChosen, UntestedApplication

@@ -14,8 +14,8 @@ import requests
 from docker.errors import APIError
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.states import classify_container
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.states import classify_container
 from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, JobFinished, NodeExit, UnexpectedExit
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -43,7 +43,7 @@ class OtherRuns:
         return node.name in self._signalled or self._is_attached(node.label)
 
     def _is_attached(self, label: str) -> bool:
-        from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
+        from splitbrain.harness.clusters.docker.cleanup.leftovers import attached_by_other_runs
 
         return bool(label) and label in attached_by_other_runs(self._engine, self._run_id)
 

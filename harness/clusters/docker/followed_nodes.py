@@ -9,21 +9,21 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import cast
 
-from splitbrain.harness.clusters.docker import record as docker_record
-from splitbrain.harness.clusters.docker.copies.applier import CopyApplier
-from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
-from splitbrain.harness.clusters.docker.copies.mover import CopyMover
-from splitbrain.harness.clusters.docker.copies.recreator import CopyRecreator
-from splitbrain.harness.clusters.docker.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster, Roster
+from splitbrain.harness.clusters.docker.cleanup.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.cleanup.project_health import ProjectHealth
+from splitbrain.harness.clusters.docker.copies.changes.applier import CopyApplier
+from splitbrain.harness.clusters.docker.copies.faults.editor import CopyEditor
+from splitbrain.harness.clusters.docker.copies.faults.mover import CopyMover
+from splitbrain.harness.clusters.docker.copies.faults.recreator import CopyRecreator
+from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-from splitbrain.harness.clusters.docker.lasting_changes import Baseline
-from splitbrain.harness.clusters.docker.project_health import ProjectHealth
-from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
-from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces
+from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.docker.nodes import record as docker_record
+from splitbrain.harness.clusters.docker.nodes.exit_reports import ExitReports
+from splitbrain.harness.clusters.docker.nodes.stop_claims import StopClaims
 from splitbrain.harness.clusters.docker.site import DockerSite
-from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import Basis, LeftBroken

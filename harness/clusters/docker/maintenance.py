@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.harness.clusters.docker import images, leftovers
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.cleanup import leftovers
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Diagnosis, Say
 from splitbrain.harness.core.protocols.target import Target
 

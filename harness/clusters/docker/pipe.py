@@ -27,11 +27,11 @@ import requests
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.backends.heartbeat import write_all
-from splitbrain.harness.clusters.docker.engine import ROLE, RUN, Engine, format_api_error, is_owner_alive
-from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
-from splitbrain.harness.clusters.docker.images import AGENT, RELAY
-from splitbrain.harness.clusters.docker.record import restore_containers
-from splitbrain.harness.clusters.docker.volumes import find_helper_image
+from splitbrain.harness.clusters.docker.engine.engine import ROLE, RUN, Engine, format_api_error, is_owner_alive
+from splitbrain.harness.clusters.docker.engine.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
+from splitbrain.harness.clusters.docker.engine.images import AGENT, RELAY
+from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
+from splitbrain.harness.clusters.docker.nodes.record import restore_containers
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -102,7 +102,7 @@ def _restart_attached(engine: Engine, names: list[str], labels: Mapping[str, str
 
 def _stopped_by_other_runs(engine: Engine, labels: Mapping[str, str]) -> set[str]:
     """Return the containers that other runs have killed or stopped and will restart themselves. `labels` are those of this run."""
-    from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
+    from splitbrain.harness.clusters.docker.cleanup.leftovers import attached_by_other_runs
 
     try:
         # The container keeps the dead owner, or `heal` would take the run for a live one. So a `heal` may remove it.

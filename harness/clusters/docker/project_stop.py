@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.inspector import DEFAULT_GRACE_S
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.network.inspector import DEFAULT_GRACE_S
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
 from splitbrain.harness.core.protocols.site import Node
 

@@ -12,20 +12,20 @@ from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.agent_link import AgentError
-from splitbrain.harness.clusters.docker.copies.waiting import FIRST_RANDOM_PORT
-from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
-from splitbrain.harness.clusters.docker.facts import read_listening_ports
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.attached.restart_policies import read_host
+from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster
+from splitbrain.harness.clusters.docker.copies.start.waiting import FIRST_RANDOM_PORT
+from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error
+from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.project_stop import stop_at_once
-from splitbrain.harness.clusters.docker.restart_policies import read_host
-from splitbrain.harness.clusters.docker.roster import ChangingCluster
-from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY_ON_COPY, PROCESS_CRASH_EFFECT, Sighting
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.restarts import Boot, Host, read_restart_policy
+from splitbrain.harness.core.records.restarts import Boot, Host, read_restart_policy
 
 TRACED = "servers that are traced for crash points cannot be started by Docker alone"
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from splitbrain.harness.clusters.clients.connect_gate import Route
-from splitbrain.harness.clusters.docker import images
-from splitbrain.harness.clusters.docker.created import CreatedContainers
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.network.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.nodes.created import CreatedContainers
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.site import Node
 

@@ -15,8 +15,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.attached import run_data
 from splitbrain.harness.clusters.attached.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.attached.sockets import trace_backends
-from splitbrain.harness.clusters.commands import MAX_OUTPUT_BYTES, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
-from splitbrain.harness.clusters.detection import assign_instances, detect_systems, find_listening
+from splitbrain.harness.clusters.install.commands import MAX_OUTPUT_BYTES, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
 from splitbrain.harness.clusters.kubernetes import maintenance
 from splitbrain.harness.clusters.kubernetes.facts import PodFacts, find_calls, inspect_pods, map_addresses
 from splitbrain.harness.clusters.kubernetes.faults.host import PodHost
@@ -26,11 +25,12 @@ from splitbrain.harness.clusters.kubernetes.kubectl import UNTOUCHED, Kubectl, s
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.record import RunRecord
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection, select_pods
-from splitbrain.harness.clusters.services import classify_other_services
+from splitbrain.harness.clusters.survey.detection import assign_instances, detect_systems, find_listening
+from splitbrain.harness.clusters.survey.services import classify_other_services
+from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, Tidied, UntestedApplication
 from splitbrain.harness.core.events.run import Warned
-from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterDefaults,

@@ -21,18 +21,18 @@ from splitbrain.harness.clusters.attached.data_folders import derive_data_folder
 from splitbrain.harness.clusters.attached.facts import add_named_files
 from splitbrain.harness.clusters.attached.restart_risks import explain_failing_start
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
-from splitbrain.harness.clusters.detection import can_detect
 from splitbrain.harness.clusters.kubernetes.declared import DataReader, expand_command, read_mounted_file, resolve_environment
 from splitbrain.harness.clusters.kubernetes.faults.restarts import SCRATCH_PATH, explain_no_restart, list_writable_mounts
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
 from splitbrain.harness.clusters.kubernetes.secret_values import describe_secrets
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection
+from splitbrain.harness.clusters.survey.detection import can_detect
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.secret_search import Settings, register_settings
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.secrets.secret_search import Settings, register_settings
+from splitbrain.harness.core.settings.registry import list_registered
 
 MAX_PARALLEL_COMMANDS = 8
 # $1 separates the sections: environment, sockets, then one for each process. $2 is set if other containers' processes are visible too.

@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.record import NamespaceLock, RunRecord
 from splitbrain.harness.clusters.kubernetes.rights import PRIVILEGED, build_agent_namespace, find_missing_rights
 from splitbrain.harness.clusters.kubernetes.selection import Namespace, check_label, check_namespace_name, open_namespace
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.util.deadlines import Deadline

@@ -13,7 +13,7 @@ import os
 import re
 from pathlib import Path
 
-from splitbrain.harness.clusters.recipes import cache_root
+from splitbrain.harness.clusters.install.recipes import cache_root
 from splitbrain.harness.core.errors import SetupError
 
 PREFERENCES = "defaults|overrides|aliases"  # `overrides` is the name of `defaults` in v1alpha1

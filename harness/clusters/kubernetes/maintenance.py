@@ -12,7 +12,6 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.records import Record, delete_record, list_records
 from splitbrain.harness.clusters.attached.run_data import WROTE_LABEL, cleanup_label, data_prefix, remove_recorded_data, remove_run_data
-from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.kubernetes.faults.leftovers import heal_leftovers
 from splitbrain.harness.clusters.kubernetes.guards import check_rights, choose_agent_namespace
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
@@ -27,6 +26,7 @@ from splitbrain.harness.clusters.kubernetes.selection import (
     open_namespace,
     select_pods,
 )
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Diagnosis, Say
 from splitbrain.harness.core.protocols.target import Target

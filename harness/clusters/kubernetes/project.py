@@ -13,14 +13,14 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.clusters.attached.sockets import trace_calls
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, find_listening, select_instance_nodes
 from splitbrain.harness.clusters.kubernetes.facts import inspect_pods, map_addresses
 from splitbrain.harness.clusters.kubernetes.faults.services import match_services
 from splitbrain.harness.clusters.kubernetes.forward import PodForward
 from splitbrain.harness.clusters.kubernetes.kubectl import UNTOUCHED, KubectlError
 from splitbrain.harness.clusters.kubernetes.selection import open_namespace, select_pods
-from splitbrain.harness.clusters.logins import settle_logins
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options, detect_instances, find_listening, select_instance_nodes
+from splitbrain.harness.clusters.survey.logins import settle_logins
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container, Instance

@@ -10,9 +10,9 @@ from splitbrain.harness.clusters.attached.facts import describe_settings
 from splitbrain.harness.clusters.kubernetes.declared import DataReader, list_secret_values
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
-from splitbrain.harness.core.private_values import list_tokens
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, Settings
+from splitbrain.harness.core.secrets.private_values import list_tokens
+from splitbrain.harness.core.secrets.secret_search import MAX_FILE_BYTES, Settings
 
 # $1 is a mounted file or folder. Each of its files is printed as its path and its text, each followed by a zero byte.
 READ_SCRIPT = f"""for file in "$1" "$1"/* "$1"/*/*; do

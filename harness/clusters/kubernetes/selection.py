@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.kubernetes.kubectl import UNTOUCHED, Kubectl, KubectlError, build_argv, run_kubectl, summarize_stderr
 from splitbrain.harness.clusters.kubernetes.pods import Pod
-from splitbrain.harness.core.aliases import Aliases, format_exclusions, resolve_names
+from splitbrain.harness.core.decisions.aliases import Aliases, format_exclusions, resolve_names
 from splitbrain.harness.core.errors import SetupError, StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, ExcludedContainer
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.urls import strip_credentials
+from splitbrain.harness.core.settings.urls import strip_credentials
 from splitbrain.harness.core.util.formatting import format_name_list
 
 ALLOW_LABEL = "splitbrain/allow"

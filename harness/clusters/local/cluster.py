@@ -23,21 +23,22 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from splitbrain.harness.clusters import sandbox, volumes
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
-from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.install import volumes
+from splitbrain.harness.clusters.install.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.install.node_versions import NodeVersions, site_for_version, version_mechanisms
+from splitbrain.harness.clusters.install.recipes import local_programs, python_packages
+from splitbrain.harness.clusters.install.run_password import make_run_password
+from splitbrain.harness.clusters.install.sdk_variable import direct_assertions
+from splitbrain.harness.clusters.local import sandbox
 from splitbrain.harness.clusters.local.leftovers import OWNER_ENV_VAR, diagnose, kill_leftovers, list_live_runs, process_identity
 from splitbrain.harness.clusters.local.links import RelayLinks
 from splitbrain.harness.clusters.local.net import NETWORK, node_address
+from splitbrain.harness.clusters.local.service_process import ServiceProcess, enter_netns
 from splitbrain.harness.clusters.local.work_folder import WorkFolder, remove_abandoned_folders
-from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
-from splitbrain.harness.clusters.recipes import local_programs, python_packages
-from splitbrain.harness.clusters.run_password import make_run_password
-from splitbrain.harness.clusters.sdk_variable import direct_assertions
-from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns
+from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.events.exits import UnexpectedExit

@@ -9,8 +9,8 @@ from __future__ import annotations
 import contextlib
 import os
 
-from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
-from splitbrain.harness.clusters.sandbox import CLONE_NEWNET, CLONE_NEWUSER, call_libc
+from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, CLONE_NEWUSER, call_libc
+from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.core.util.platforms import require_linux
 from splitbrain.harness.core.util.procfs import all_pids, read_environment, read_stat
 

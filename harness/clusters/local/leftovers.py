@@ -12,7 +12,7 @@ import shutil
 import signal
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
+from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.core.errors import format_error
 from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 from splitbrain.harness.core.util.procfs import all_pids, read_command, read_environment, read_stat

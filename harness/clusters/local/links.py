@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
-from splitbrain.harness.clusters.relay import PROBE_TIMEOUT_S
-from splitbrain.harness.clusters.relay_bypass import find_bypasses
+from splitbrain.harness.clusters.local.relay import PROBE_TIMEOUT_S
+from splitbrain.harness.clusters.local.relay_bypass import find_bypasses
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import LinkDefaults
 
@@ -32,7 +32,7 @@ class RelayLinks(LinkDefaults):
     async def open(self, nodes: Mapping[str, Mapping[str, Any]]) -> None:
         """Start the relays. Raise SetupError if a port is taken."""
         self._addresses = {node: place["relay"] for node, place in nodes.items()}
-        await self._link.start([sys.executable, "-I", "-m", "splitbrain.harness.clusters.relay", self.run_id])
+        await self._link.start([sys.executable, "-I", "-m", "splitbrain.harness.clusters.local.relay", self.run_id])
         try:
             await self._request("open", nodes=nodes)
         except OSError as error:

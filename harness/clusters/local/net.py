@@ -15,7 +15,7 @@ import os
 import sys
 from pathlib import Path
 
-from splitbrain.harness.clusters.sandbox import CLONE_NEWNET, call_libc
+from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, call_libc
 
 MS_BIND = 4096
 NETWORK = "198.18.0.0/24"  # reserved for network tests (RFC 2544), and invisible outside the sandbox

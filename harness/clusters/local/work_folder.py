@@ -15,7 +15,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from splitbrain.harness.clusters.sandbox import MNT_DETACH, call_libc
+from splitbrain.harness.clusters.local.sandbox import MNT_DETACH, call_libc
 from splitbrain.harness.core.protocols.cluster import Say
 
 PREFIX = "splitbrain-work-"

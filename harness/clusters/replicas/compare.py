@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.replicas.differences import find_differences, format_missing_elements, format_short_json, snapshot_replicas
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 from splitbrain.harness.core.events.replicas import Difference
 from splitbrain.harness.core.protocols.target import Target

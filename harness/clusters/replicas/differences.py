@@ -22,9 +22,9 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.core.decisions.leader_groups import list_node_names
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.replicas import Difference, Dump, canonical_json
-from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.recipes import local_programs, python_packages, recipe_hash
+from splitbrain.harness.clusters.install.recipes import local_programs, python_packages, recipe_hash
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.recipe import Recipe

@@ -26,11 +26,10 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.backends.fleet import AgentFleet
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
-from splitbrain.harness.clusters.commands import wrap_kill_on_eof
-from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
-from splitbrain.harness.clusters.reachability import try_connect
-from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.clusters.run_password import make_run_password
+from splitbrain.harness.clusters.install.commands import wrap_kill_on_eof
+from splitbrain.harness.clusters.install.node_versions import NodeVersions, site_for_version, version_mechanisms
+from splitbrain.harness.clusters.install.recipes import local_programs
+from splitbrain.harness.clusters.install.run_password import make_run_password
 from splitbrain.harness.clusters.ssh import pipe as ssh_pipe
 from splitbrain.harness.clusters.ssh.bundles import Bundles, without_python
 from splitbrain.harness.clusters.ssh.disks import HostDisk
@@ -38,6 +37,7 @@ from splitbrain.harness.clusters.ssh.files import run_directory
 from splitbrain.harness.clusters.ssh.forward import PortForward
 from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, NodeHost, SupervisorError
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
+from splitbrain.harness.clusters.survey.reachability import try_connect
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, HostLost, SshHost

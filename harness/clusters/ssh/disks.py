@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from splitbrain.harness.clusters import volumes
+from splitbrain.harness.clusters.install import volumes
 from splitbrain.harness.clusters.ssh.host import NodeHost, SupervisorError
 
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import paramiko
 
-from splitbrain.harness.clusters.scripts import pack_script
+from splitbrain.harness.clusters.install.scripts import pack_script
 from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
 from splitbrain.harness.core.errors import SetupError
 

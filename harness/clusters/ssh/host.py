@@ -27,8 +27,8 @@ from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, s
 from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, read_module_source, run_directory
 from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import Ssh
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.json_lines import HEARTBEAT, LineReader, encode_line
 

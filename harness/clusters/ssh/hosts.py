@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.core.util.text_encoding import decode_text
 
 SYNTAX_HINT = "write it as [user@]host[:port][=address], such as deploy@db1.example:2222=10.0.0.1"

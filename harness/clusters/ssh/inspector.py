@@ -16,11 +16,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import instance_for_node
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.clusters.ssh.forward import PortForward
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import instance_for_node
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer, Ssh
 from splitbrain.harness.core.protocols.containers import Container, Instance

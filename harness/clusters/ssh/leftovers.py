@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.clusters import volumes
+from splitbrain.harness.clusters.install import volumes
 from splitbrain.harness.clusters.ssh import facts as facts_of
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, read_module_source

@@ -19,7 +19,7 @@ from splitbrain.harness.core.events.recovery import Retired
 from splitbrain.harness.core.events.run import Capped
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Say, Status
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.settings.urls import URL_CLUSTER
 
 
 class UrlCluster(UrlSite, ClusterDefaults):

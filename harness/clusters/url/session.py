@@ -12,7 +12,9 @@ import shlex
 import sys
 from collections.abc import AsyncIterator, Sequence
 
-from splitbrain.harness.clusters.admission import (
+from splitbrain.harness.clusters.attached.records import Record, create_record, delete_record
+from splitbrain.harness.clusters.clients.unix_sockets import connect
+from splitbrain.harness.clusters.survey.admission import (
     CONSENT_HINT,
     NOTHING_WRITTEN,
     STARTING,
@@ -25,17 +27,15 @@ from splitbrain.harness.clusters.admission import (
     note_missing_survey,
     print_notices,
 )
-from splitbrain.harness.clusters.attached.records import Record, create_record, delete_record
-from splitbrain.harness.clusters.clients.unix_sockets import connect
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import AccessError, SetupError, SplitbrainError, StartingError, UsageError, is_denied
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
-from splitbrain.harness.core.retries import compute_retry_wait_s
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.secrets.masking import mask
+from splitbrain.harness.core.settings.urls import Server
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.user_code import call_hook, call_in_thread, to_user_error

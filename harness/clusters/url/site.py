@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.clients.unix_sockets import locate
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 
 
 class UrlSite(ClientSite):

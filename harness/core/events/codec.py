@@ -23,7 +23,7 @@ from splitbrain.harness.core.events import (
     subject,
 )
 from splitbrain.harness.core.events.base import Damaged, Event, UnknownEvent
-from splitbrain.harness.core.masking import mask_data
+from splitbrain.harness.core.secrets.masking import mask_data
 
 StoredEvent = dict[str, Any]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
-from splitbrain.harness.core.reach import Reach
+from splitbrain.harness.core.records.conditions import DeclaredConditions
+from splitbrain.harness.core.records.reach import Reach
 
 
 class Mechanism(msgspec.Struct):

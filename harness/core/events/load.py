@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.row_events import SideRead
-from splitbrain.harness.core.write_samples import WriteSample
+from splitbrain.harness.core.records.row_events import SideRead
+from splitbrain.harness.core.records.write_samples import WriteSample
 
 
 class InterpreterStats(msgspec.Struct):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.verdicts.fixes import Fix
 
 
 class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ from enum import StrEnum
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.restarts import Boot, Host
+from splitbrain.harness.core.records.restarts import Boot, Host
 
 
 class MissingSettings(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.write_doubts import WriteDoubt
+from splitbrain.harness.core.verdicts.write_doubts import WriteDoubt
 
 
 class FinalWaitResult(msgspec.Struct):

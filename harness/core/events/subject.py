@@ -7,9 +7,9 @@ from typing import Literal
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.fixes import RecordedRisks
-from splitbrain.harness.core.shared_data import SharedData
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.records.shared_data import SharedData
+from splitbrain.harness.core.verdicts.fixes import RecordedRisks
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 GAP_CODES = {"store": "store-not-tested", "member": "member-absent"}
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.failures.declaration import Step
 from splitbrain.harness.core.failures.failover_waits import LEASE_MARGIN_S
 from splitbrain.harness.core.failures.layout import Layout
+from splitbrain.harness.core.records.coordination import ROW_DECIDED
 
 COORDINATOR_DOWN = "coordinator-down"
 AFTER_DEMOTION_S = 3.0  # long enough to show that no other node serves instead

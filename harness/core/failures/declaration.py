@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.failures.layout import Layout
-from splitbrain.harness.core.fixes import Mechanism
+from splitbrain.harness.core.verdicts.fixes import Mechanism
 
 OPENING_REQUESTS, MIN_OPENING_S = 80, 1.0  # before the failure, so that it has writes to lose
 Step = Mapping[str, Any]  # a line of a schedule with a `fault`, and a `for` in seconds

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from splitbrain.harness.core.addressing import Addressing
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.core.records.addressing import Addressing
+from splitbrain.harness.core.records.coordination import Coordination
 
 
 class Layout(NamedTuple):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.failures.declaration import Step
 from splitbrain.harness.core.failures.failover_waits import compute_longest_wait_s, compute_usual_wait_s
 from splitbrain.harness.core.failures.layout import Layout
+from splitbrain.harness.core.records.coordination import ROW_DECIDED
 
 RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
 ABSENCE_S = 5.0  # longer than a request may wait, so that clients notice it

@@ -16,7 +16,6 @@ from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.cluster import Basis, ClusterDescribed
@@ -32,6 +31,7 @@ from splitbrain.harness.core.protocols.recreation import Recreator
 from splitbrain.harness.core.protocols.restarts import Restarter
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings import defaults
 
 Say = Callable[[str], None]  # prints a line for the user
 EMPTY_ENV: Mapping[str, str] = MappingProxyType({})

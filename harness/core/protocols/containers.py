@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.util.emulators import strip_emulator
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, expand_variables, split_script
 

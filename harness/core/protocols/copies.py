@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.events.projects import MissingSettings
-from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.verdicts.fix_steps import Step
 
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
@@ -124,7 +124,7 @@ class Copy(msgspec.Struct, frozen=True):
     project   its Compose project
     file      its own Compose file, in a private folder: it may have secrets in clear text
     original  the names by which a command would reach the original: its project first, then its containers, volumes and networks
-    disks     the report on its disks, as `copies/disks.py` describes it
+    disks     the report on its disks, as `copies/disks/disks.py` describes it
     notes     how it differs from the original in ways that can matter for a verdict
     jobs      the one-shot services that have run at its start
     host      the cluster whose `copy_host` has started it; "" if Docker has

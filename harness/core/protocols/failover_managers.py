@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.core.events.primaries import Diagnosis
-from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.protocols.site import Site
+from splitbrain.harness.core.verdicts.fixes import Fix
 
 NO_FAILOVER = "no-failover"  # the type of an anomaly, and the mechanism of its fixes
 NO_COORDINATOR = "no-coordinator"  # the mechanism of a cure: the primary cannot do without its coordinators

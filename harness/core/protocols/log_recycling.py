@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.verdicts.fixes import Risk
 
 LOG_RECYCLING = "log_recycling"  # the fault, and its effect
 OUTCOMES_FIELD = "outcomes"  # in the evidence of an injection: primary -> its `Recycling`

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.core.fixes import Change
+from splitbrain.harness.core.verdicts.fixes import Change
 
 RepairMechanism = Literal["torn-file", "restart", "full-disk"]
 TORN_FILE: Final = "torn-file"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from splitbrain.harness.core.restarts import Boot, Host, RestartPolicy
+from splitbrain.harness.core.records.restarts import Boot, Host, RestartPolicy
 
 HOST_RESTART_EFFECT, PROCESS_CRASH_EFFECT = "host-restart", "process-crash"
 ONLY_ON_COPY = "it stops the whole project, so it needs a copy: --compose FILE"

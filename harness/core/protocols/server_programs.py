@@ -11,7 +11,7 @@ from typing import ClassVar, NamedTuple, Protocol
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.registry import collect_from_targets
+from splitbrain.harness.core.settings.registry import collect_from_targets
 from splitbrain.harness.core.util.launchers import name_program
 
 PLAIN_PATH = r"/[\w./@+-]+"  # one that no variable or quoting can change

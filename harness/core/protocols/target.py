@@ -11,10 +11,7 @@ import copy
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol
 
-from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Unsupported, UsageError
-from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
@@ -27,7 +24,10 @@ from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target_records import Limitations, PlannedLoad, RunFacts, SettingsReport
-from splitbrain.harness.core.urls import Server, Url
+from splitbrain.harness.core.settings.durations import AssumedSeconds
+from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.settings.urls import Server, Url
+from splitbrain.harness.core.verdicts.fixes import Risk
 
 Leaders = Sequence[str] | Mapping[Any, str | Sequence[str] | None]  # what `Target.primaries` returns
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.containers import OfferedLogin
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 
 
 class PlannedLoad(NamedTuple):

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import WorkloadCondition
+from splitbrain.harness.core.records.conditions import WorkloadCondition
+from splitbrain.harness.core.settings.options import Option
 
 
 class WorkloadContext(NamedTuple):

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 
-from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.secrets.masking import mask_distinctive
 
 # Commands to CI servers in a job's output: `::error::` at the start of a line, `##[error]` and `##vso[…]` anywhere.
 _LINE_COMMAND, _INLINE_COMMAND = re.compile(r"^(\s*):(?=:[A-Za-z])"), re.compile(r"#(?=#(?:vso|teamcity)?\[)")

@@ -5,7 +5,7 @@
     heartbeat    {"do": "beat"}, which gets no reply
 
 The harness's end is `AgentLink`. The helpers also run on nodes, so this file needs only the standard library of Python 3.9. Packages that
-are copied there have a symbolic link to it, and single scripts get it from `harness/clusters/scripts.py`.
+are copied there have a symbolic link to it, and single scripts get it from `harness/clusters/install/scripts.py`.
 """
 
 from __future__ import annotations

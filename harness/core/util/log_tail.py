@@ -10,7 +10,7 @@ import os
 import re
 from pathlib import Path
 
-from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.colours import strip_colours
 
 TAIL_BYTES, TAIL_LINES, MAX_LENGTH = 16384, 6, 300
 LAST_LINE_MARKER = "; its last log line: "

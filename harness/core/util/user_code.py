@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from splitbrain.harness.core.errors import ERROR_PREFIX, EXIT_INTERNAL, EXIT_USAGE, UsageError, format_error, summarize_error
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 
 T = TypeVar("T")
 SHOWN_NAME_LENGTH = 40

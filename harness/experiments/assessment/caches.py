@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.stores import StoreFinder
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.stores import StoreFinder
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.store.plan import Plan

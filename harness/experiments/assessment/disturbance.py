@@ -11,9 +11,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from splitbrain.harness.check.row_verdict import Try, judge_row
+from splitbrain.harness.core.decisions.overload import measure_overload_s
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.events.run import Stalled
-from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.decisions.followers import is_built_in
 from splitbrain.harness.core.failures import find_failure
-from splitbrain.harness.core.followers import is_built_in
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED

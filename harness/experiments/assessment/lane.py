@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 from splitbrain.harness.core.errors import SplitbrainError, summarize_error
-from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
+from splitbrain.harness.core.secrets.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.core.util.interrupts import SIGNALS, defer_first_interrupt
 from splitbrain.harness.experiments.assessment.player import Attempt, Player, Unfit

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.clusters.docker.cleanup.leftovers import heal_crashed
 from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans
-from splitbrain.harness.clusters.docker.engine import start_time
-from splitbrain.harness.clusters.docker.leftovers import heal_crashed
+from splitbrain.harness.clusters.docker.engine.engine import start_time
+from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.errors import SplitbrainError
 
 

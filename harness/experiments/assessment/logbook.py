@@ -8,8 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from splitbrain.harness.check.assessment import judge_assessment
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.experiments.assessment.disturbance import mark_first_try
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit

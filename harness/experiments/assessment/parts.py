@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.failures.declaration import Design, Failure
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
-from splitbrain.harness.core.row_events import ROW_LOAD
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.records.row_events import ROW_LOAD
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
 from splitbrain.harness.run.planning.default_load import find_loss_workload
 from splitbrain.harness.run.planning.setup import Setup, set_up

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
 from splitbrain.harness.core.failures.layout import Layout
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live

@@ -6,7 +6,7 @@ import contextlib
 import io
 from collections.abc import Iterator
 
-from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.clusters.survey.admission import print_notices
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.core.system_files import has_toml_suffix
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
@@ -122,7 +122,7 @@ def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequ
 
 def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
     """Return the room that the project and the Engine leave for this many copies."""
-    from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet  # these load Docker's SDK
+    from splitbrain.harness.clusters.docker.copies.isolation.networks import has_fixed_subnet  # these load Docker's SDK
     from splitbrain.harness.experiments import copy_series
 
     assert located.copy is not None

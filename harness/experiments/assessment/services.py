@@ -9,9 +9,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.assessment.caches import find_cache_setting
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import Decision, decide

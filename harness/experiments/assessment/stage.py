@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.assessment.progress import hide_progress

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import shlex
 
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import catalog, list_failure_names
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan

@@ -18,11 +18,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import node_names
-from splitbrain.harness.core.registry import find, is_registered
+from splitbrain.harness.core.settings.registry import find, is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
 from splitbrain.harness.run.planning.setup import Setup, set_up

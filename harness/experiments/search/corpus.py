@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.undecided import Undecided
+from splitbrain.harness.core.verdicts.undecided import Undecided
 from splitbrain.harness.experiments.result_rows import add_row, read_rows
 from splitbrain.harness.experiments.search.behaviour import ASSERTION_PREFIX
 from splitbrain.harness.experiments.search.credit import Step, TraitScores, count_as_singletons

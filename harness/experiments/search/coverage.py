@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from splitbrain.harness.core.protocols.fault import load_fault_class
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.nemesis.fault import load_fault_class
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.search.chains import CHAIN
 from splitbrain.harness.experiments.search.composition import DEFAULT_NAMES, Moves

@@ -17,10 +17,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, LostError
-from splitbrain.harness.core.undecided import Undecided, select_commonest
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.verdicts.undecided import Undecided, select_commonest
 from splitbrain.harness.experiments.attached_series import AttachedSeries, NotRecoveredError
 from splitbrain.harness.experiments.batch import (
     ChildResult,

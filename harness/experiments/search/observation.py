@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from splitbrain.harness.core.decisions.overload import measure_overload_s
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded, FaultsRequested, Places
-from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.reductions import read_node_roles
 from splitbrain.harness.experiments.search.behaviour import extract_timed_features, read_log_lines
 from splitbrain.harness.experiments.search.chains import observe_chains

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, cast
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.history import History

@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INFO
-from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.formats import HEAD_BYTES

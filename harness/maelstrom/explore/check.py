@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.witnesses.verify import WITNESS_REJECTED, check_and_verify
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.history.history import History
 from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation
 

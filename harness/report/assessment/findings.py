@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.fixes import Fix, Override
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
 from splitbrain.harness.report.assessment.rows import get_assessed, list_played

@@ -6,8 +6,8 @@ import json
 
 from splitbrain.harness.check.assessment_gaps import CANNOT_PLAY, GAP_ACCEPTED
 from splitbrain.harness.core.events.subject import GAP_CODES
-from splitbrain.harness.core.rule_lists import RULE_FAILED
-from splitbrain.harness.core.rulings import Doubt, Waiver, decide
+from splitbrain.harness.core.verdicts.rule_lists import RULE_FAILED
+from splitbrain.harness.core.verdicts.rulings import Doubt, Waiver, decide
 from splitbrain.harness.store.results import Results
 
 GAP_REASONS = (*GAP_CODES.values(), CANNOT_PLAY, RULE_FAILED)  # a rule that has failed may have missed a gap

@@ -11,9 +11,9 @@ from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
-from splitbrain.harness.core.restarts import STAYS_DOWN
+from splitbrain.harness.core.records.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
-from splitbrain.harness.core.verdict import CUT_SHORT
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT
 from splitbrain.harness.report.assessment.gaps import list_gaps
 from splitbrain.harness.report.assessment.losses import format_share, rank_loss
 from splitbrain.harness.report.assessment.rows import (

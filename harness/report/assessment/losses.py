@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.harness.check.assessed_row import find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.core.durations import format_upper_bound
+from splitbrain.harness.core.settings.durations import format_upper_bound
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.results import Results
 

@@ -13,15 +13,15 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment_rules import lacks_only_time
-from splitbrain.harness.core.durations import widen_bound
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fix_steps import STEPS_LABEL
-from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.settings.durations import widen_bound
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
+from splitbrain.harness.core.verdicts.fixes import Override
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
 from splitbrain.harness.report.assessment.rows import (

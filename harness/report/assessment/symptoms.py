@@ -16,12 +16,12 @@ from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, R
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
 from splitbrain.harness.check.remedies import addresses, restart_policies, retention, volumes
 from splitbrain.harness.check.restarts import applied_change
-from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
-from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
-from splitbrain.harness.core.restarts import STAYS_DOWN
+from splitbrain.harness.core.records.restarts import STAYS_DOWN
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.report.assessment.losses import format_share, format_span, has_lost_all_before
 from splitbrain.harness.report.assessment.rows import (
     REPLICAS_DIFFER,

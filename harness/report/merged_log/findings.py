@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.util.formatting import shorten
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.report.event_text import list_event_texts
 from splitbrain.harness.report.merged_log.entries import NO_TIME, Entry

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.masking import mask_distinctive
-from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.secrets.masking import mask_distinctive
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.merged_log.entries import MAX_TEXT_CHARS, NO_TIME, NS_PER_MS, Entry, make_own_entry
 from splitbrain.harness.store.logs import DAY_NS, STAMP_LENGTH

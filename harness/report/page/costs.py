@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.error_words import reword_op_error
-from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost, Outage
 from splitbrain.harness.report.fault_costs import describe_precision, describe_steps, find_worst_row, list_cost_rows
 from splitbrain.harness.store.results import Results
 

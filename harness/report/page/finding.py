@@ -10,7 +10,7 @@ from typing import NamedTuple
 from splitbrain.harness.check.interface.inside import get_period
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.verdict import Anomaly, Wrote
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Wrote
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.meanings import describe_anomaly
 from splitbrain.harness.report.pictures.draw import draw_anomaly

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, misses_own_write
 from splitbrain.harness.report.violations import SEARCH_TYPES
 from splitbrain.harness.store.results import Results

@@ -36,7 +36,7 @@ from splitbrain.harness.core.events.cluster import KubernetesReacted
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.arrays.outline import KINDS
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.chart import COLOURS

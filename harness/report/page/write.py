@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.masking import mask_urls
+from splitbrain.harness.core.secrets.masking import mask_urls
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.failures import has_failed, isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.merged_log.merging import MergedLog

@@ -11,7 +11,7 @@ from typing import Any
 from splitbrain.harness.check.timeline.operator_commands import COMMAND
 from splitbrain.harness.clusters.backends.crash_states import format_crash_state
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.util.formatting import escape_line, format_name_list
 from splitbrain.harness.report.panel import Panel, RunData
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.core.registry import collect_declarations
+from splitbrain.harness.core.settings.registry import collect_declarations
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.panel import Panel, RunData
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
 from splitbrain.harness.core.op import FAIL, OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.cycle_picture import list_drawings
 from splitbrain.harness.report.pictures.dependencies import (
     KIND_NAMES,

@@ -16,7 +16,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.op import INVOKE, OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import list_anomaly_bars
 from splitbrain.harness.report.pictures.op_text import encode, format_key, format_value, is_transaction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import tostring
 
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.pictures.cycle import draw_cycles, draw_transactions
 from splitbrain.harness.report.pictures.linearization import draw_linearization
 from splitbrain.harness.report.pictures.losses import LOST_WRITE, draw_losses

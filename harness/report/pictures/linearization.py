@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.explain import Bar, list_anomaly_bars
 from splitbrain.harness.report.pictures.lanes import END, Lanes, Moment, Span
 from splitbrain.harness.report.pictures.op_text import encode, format_operation

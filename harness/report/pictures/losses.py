@@ -14,7 +14,7 @@ from xml.etree.ElementTree import Element
 from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.verdict import Anomaly, Loss
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Loss
 from splitbrain.harness.report.chart import choose_ticks
 from splitbrain.harness.report.explain import list_anomaly_bars
 from splitbrain.harness.report.pictures.op_text import format_operation, list_focus

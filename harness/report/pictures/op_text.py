@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.secrets.masking import mask_urls
 from splitbrain.harness.report.pictures.svg import shorten
 from splitbrain.harness.report.values import split_key
 

@@ -9,7 +9,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.store.results import Results
 

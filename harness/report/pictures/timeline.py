@@ -7,7 +7,7 @@ from typing import Any
 from xml.etree.ElementTree import Element
 
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.explain import list_anomaly_bars
 from splitbrain.harness.report.pictures.lanes import Lanes, Span
 from splitbrain.harness.report.pictures.op_text import format_operation, list_focus

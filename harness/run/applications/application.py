@@ -1,4 +1,4 @@
-"""The application's part in a run whose faults hit the database behind it (core/behind.py)."""
+"""The application's part in a run whose faults hit the database behind it (core/decisions/behind.py)."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes, make_application_cluster, make_target_site
+from splitbrain.harness.core.decisions.readiness import await_node, await_ready, retry_hook
 from splitbrain.harness.core.events.load import Behind, Via
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.events.subject import RisksRead
-from splitbrain.harness.core.node_roles import list_serving_nodes, make_application_cluster, make_target_site
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.readiness import await_node, await_ready, retry_hook
+from splitbrain.harness.core.settings.durations import parse_max_outage
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.applications.application_recovery import POLL_S, ApplicationRecovery

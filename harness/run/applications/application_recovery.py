@@ -16,7 +16,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.service import is_answer, is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.workers.interpreter import SECOND
 
 QUIET_S = 2.0  # a node has recovered if no request has failed for this much longer than one can hang

@@ -12,13 +12,13 @@ import itertools
 from typing import Any
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
-from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBE_KEY
+from splitbrain.harness.core.decisions.behind import PROBE_CONNECTIONS, PROBE_KEY
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.load import DatabaseProbed
 from splitbrain.harness.core.events.run import Untested
-from splitbrain.harness.core.node_roles import list_serving_nodes
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.capabilities import Register, Set, client_of, is_blocking, missing
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.applications.probe_losses import ProbeLoss, ProbeWrite, find_losses
 from splitbrain.harness.run.workers.interpreter import SECOND

@@ -12,16 +12,16 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.recovery import WritesInDoubt
 from splitbrain.harness.core.events.run import Untested
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.write_doubts import CONFLICT, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.verdicts.write_doubts import CONFLICT, INCOMPLETE, WriteDoubt
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.applications.probe_losses import ProbeLoss

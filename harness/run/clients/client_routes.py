@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.entry_point import VIA, EntryPoint
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection
 
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.service import is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 
 DRAIN_S = 0.1  # for the requests in flight
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from splitbrain.harness.core.decisions.followers import generalize_refusal, is_built_in
 from splitbrain.harness.core.events.base import EventSink
 from splitbrain.harness.core.events.load import LeaderReads
-from splitbrain.harness.core.followers import generalize_refusal, is_built_in
-from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.service import is_answer, is_read_only_txn
+from splitbrain.harness.core.records.not_leader import NOT_LEADER, is_not_leader
+from splitbrain.harness.core.verdicts.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.watchers.node_follower import can_move_clients
 from splitbrain.harness.run.workers.client_worker import ClientWorker

@@ -20,7 +20,7 @@ from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.load import WritesHeld
 from splitbrain.harness.core.generators import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.service import is_answer, is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_answer, is_read_only_txn
 
 LATE_NS = 250_000_000
 RETRY_PAUSE_NS = 200_000_000  # below the shortest outage that is reported

@@ -16,7 +16,7 @@ from typing import Any
 
 from splitbrain.harness.core.events.load import SideReadDone, SideReadersBegan
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.row_events import SideRead
+from splitbrain.harness.core.records.row_events import SideRead
 from splitbrain.harness.core.util.user_code import call_in_thread
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.workers.client_worker import ClientWorker

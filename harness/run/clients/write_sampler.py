@@ -21,7 +21,7 @@ import msgspec
 from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.write_samples import WriteSample
+from splitbrain.harness.core.records.write_samples import WriteSample
 from splitbrain.harness.history.keys import split_named_key
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.events import EventLog

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.core.events.projects import ChangePending
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.applications.application import Application

@@ -11,11 +11,11 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.base import EventSink
 from splitbrain.harness.core.events.load import Backoff, ClientsPaused
 from splitbrain.harness.core.events.run import Untested
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.capabilities import is_blocking
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.write_samples import IS_SAMPLING
+from splitbrain.harness.core.records.write_samples import IS_SAMPLING
 from splitbrain.harness.run.clients.client_routes import ClientRoutes, EntryRoutes
 from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
 from splitbrain.harness.run.watchers.node_follower import can_move_clients

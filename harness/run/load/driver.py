@@ -20,9 +20,9 @@ from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
-from splitbrain.harness.core.row_events import ROW_LOAD
-from splitbrain.harness.core.service import get_recovery_allowance_s
+from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.core.util.deadlines import run_until_stopped
+from splitbrain.harness.core.verdicts.service import get_recovery_allowance_s
 from splitbrain.harness.run.applications.hidden_losses import Reader
 from splitbrain.harness.run.load.assembly import LoadInputs, LoadParts
 from splitbrain.harness.run.load.episodes import Episodes

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import Any
 
-from splitbrain.harness.core.durations import AssumedSeconds
+from splitbrain.harness.core.nemesis.schedule import EpisodeStage
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.schedule import EpisodeStage
+from splitbrain.harness.core.settings.durations import AssumedSeconds
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.load.system_state import SystemState

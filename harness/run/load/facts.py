@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED, SNAPSHOT_TAKEN
+from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED, SNAPSHOT_TAKEN
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
 from splitbrain.harness.run.watchers.rejoin_watcher import probe_node

@@ -9,21 +9,21 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from splitbrain.harness.core.aliases import list_node_aliases
-from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.events.cluster import Backends
-from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine
-from splitbrain.harness.core.events.primaries import FailoverTimes
-from splitbrain.harness.core.generators import Thread
-from splitbrain.harness.core.node_roles import (
+from splitbrain.harness.core.decisions.aliases import list_node_aliases
+from splitbrain.harness.core.decisions.node_roles import (
     find_other_services,
     get_non_target_nodes,
     list_controllers,
     list_data_nodes,
     make_target_site,
 )
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.cluster import Backends
+from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine
+from splitbrain.harness.core.events.primaries import FailoverTimes
+from splitbrain.harness.core.generators import Thread
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.load.system_state import SystemState

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
-from splitbrain.harness.core.coordination import ROW_DECIDED
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.events.primaries import Diagnosis, FailoverAwaited, Inquiry, PrimaryDemoted
 from splitbrain.harness.core.failures import get_expectation
@@ -21,8 +21,8 @@ from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.failures.failover_waits import compute_usual_wait_s
 from splitbrain.harness.core.failures.steps import ABSENCE_S
-from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.failover_managers import FailoverManager, HasFailoverManager
+from splitbrain.harness.core.records.coordination import ROW_DECIDED
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
 from splitbrain.harness.run.watchers.primary_claims import Sighting

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from splitbrain.harness.core.events.base import EventSink
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.watchers.node_follower import NodeFollower

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from splitbrain.harness.core.coordination import ROW_DECIDED
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.records.coordination import ROW_DECIDED
 from splitbrain.harness.run.clients.client_restarts import ClientRestarts
 from splitbrain.harness.run.clients.impatient_clients import ImpatientClients
 from splitbrain.harness.run.clients.side_readers import SideReaders

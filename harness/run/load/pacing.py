@@ -6,9 +6,9 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.core.generators.spare_clients import SpareClients
-from splitbrain.harness.core.protocols.conditions import Overlap
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.records.conditions import Overlap
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync, HeldLoad
 from splitbrain.harness.run.clients.reads_first import ReadsFirst, WriteGate

@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 
+from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.events.primaries import PrimaryConfirmed
-from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.failover_managers import HasFailoverManager
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load.phases import Phases

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
+from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.events.primaries import PrimariesRemain
 from splitbrain.harness.core.events.replicas import ConvergenceResult, ReplicasCompared, ReplicasRemainApart
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.workers.interpreter import SECOND
 from splitbrain.harness.store.events import EventLog

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from splitbrain.harness.core.followers import is_built_in
-from splitbrain.harness.core.node_roles import make_target_site
+from splitbrain.harness.core.decisions.followers import is_built_in
+from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.run.load.phases import Phases
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup

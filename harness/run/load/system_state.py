@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from splitbrain.harness.core.node_roles import list_data_nodes, make_target_site
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.decisions.node_roles import list_data_nodes, make_target_site
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.run.recovery.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.recovery.settling import PendingFailovers
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults

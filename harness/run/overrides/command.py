@@ -7,10 +7,10 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import format_path
-from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.password_syntax import is_secret_name
+from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.secrets.password_syntax import is_secret_name
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.compose_option import format_path
 from splitbrain.harness.run.preparation.run_commands import list_project_options
 from splitbrain.harness.store.plan import Plan
 

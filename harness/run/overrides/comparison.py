@@ -12,8 +12,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.clusters.docker.copies.long_syntax import SECTIONS
-from splitbrain.harness.clusters.docker.model import Model
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import SECTIONS
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.scripts import split_command
 from splitbrain.harness.run.overrides.services import COMMAND_KEYS, Insertion, Service, select_command

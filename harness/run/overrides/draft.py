@@ -14,14 +14,14 @@ import msgspec
 import yaml
 
 from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
-from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
-from splitbrain.harness.clusters.docker.model import escape_dollars
+from splitbrain.harness.clusters.docker.compose.model import escape_dollars
+from splitbrain.harness.clusters.docker.copies.project.dependents import list_recreated
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.projects import ServiceLaunch
-from splitbrain.harness.core.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
-from splitbrain.harness.core.fixes import Change
-from splitbrain.harness.core.masking import MASK
-from splitbrain.harness.core.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.records.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.secrets.masking import MASK
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
+from splitbrain.harness.core.verdicts.fixes import Change
 from splitbrain.harness.run.overrides.comparison import compare_projects
 from splitbrain.harness.run.overrides.definitions import ComposeFiles
 from splitbrain.harness.run.overrides.documents import read_documents

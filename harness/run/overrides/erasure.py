@@ -9,9 +9,9 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER, is_within
-from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
-from splitbrain.harness.clusters.docker.copies.networks import count_replicas
-from splitbrain.harness.clusters.docker.model import Model
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.copies.disks.disks_folders import get_target, list_tmpfs_points
+from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import CopyAttached, Launches, ServiceLaunch
 from splitbrain.harness.core.events.subject import Subject

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.fix_steps import LOCK_KEY, LOCK_NAME, Step
+from splitbrain.harness.core.verdicts.fix_steps import LOCK_KEY, LOCK_NAME, Step
 
 
 class Lock(NamedTuple):

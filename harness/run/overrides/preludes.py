@@ -6,8 +6,8 @@ import posixpath
 import shlex
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
-from splitbrain.harness.clusters.docker.model import escape_dollars
+from splitbrain.harness.clusters.docker.compose.model import escape_dollars
+from splitbrain.harness.clusters.docker.copies.disks.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.run.overrides import scripts
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import Insertion, Service, make_digest

@@ -13,10 +13,10 @@ from pathlib import Path
 import yaml
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
-from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
-from splitbrain.harness.clusters.docker.model import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides.errors import Unwritable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from splitbrain.harness.clusters.docker.copies.networks import count_replicas
+from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.project import Project
 

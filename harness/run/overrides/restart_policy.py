@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.restarts import ANY_EXIT
+from splitbrain.harness.core.records.restarts import ANY_EXIT
 from splitbrain.harness.run.overrides.services import Service
 
 

@@ -8,11 +8,11 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
 from splitbrain.harness.core.util import shell_syntax
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS, USER_LAUNCHERS, WRAPPERS
 from splitbrain.harness.core.util.shell_syntax import KEYWORDS, Token
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG
-from splitbrain.harness.core.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import OWN_VARIABLES, Command, Insertion, Service
 

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from splitbrain.harness.clusters.docker.model import Model, escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.compose.model import Model, escape_dollars, unescape_dollars
 from splitbrain.harness.core.events.projects import ServiceLaunch
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.definitions import ComposeFiles, Definition
 from splitbrain.harness.run.overrides.documents import Replacement
 from splitbrain.harness.run.overrides.errors import Unwritable

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.core.fix_steps import Step
-from splitbrain.harness.core.fixes import Change
+from splitbrain.harness.core.verdicts.fix_steps import Step
+from splitbrain.harness.core.verdicts.fixes import Change
 from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, describe_losses
 from splitbrain.harness.run.overrides.services import Service
 from splitbrain.harness.run.overrides.writers import FixWriter, find_writer, list_writers

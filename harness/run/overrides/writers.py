@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
-from splitbrain.harness.core.fix_steps import Step
-from splitbrain.harness.core.registry import collect_from_targets
+from splitbrain.harness.core.settings.registry import collect_from_targets
+from splitbrain.harness.core.verdicts.fix_steps import Step
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.flags import Flags, set_by_flags
 from splitbrain.harness.run.overrides.services import Service

@@ -16,10 +16,10 @@ from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_po
 from splitbrain.harness.core.events.cluster import NodesApart
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import ComposeFiles
-from splitbrain.harness.core.fixes import Change, Fix, Override
-from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.applying import APPLY
-from splitbrain.harness.core.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.records.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.secrets.masking import MASK
+from splitbrain.harness.core.verdicts.fixes import Change, Fix, Override
 from splitbrain.harness.run.overrides.command import format_command
 from splitbrain.harness.run.overrides.draft import OVERRIDE_FILE, Draft, Edit, EditedFix, make_draft
 from splitbrain.harness.run.overrides.erasure import Storage, read_launches

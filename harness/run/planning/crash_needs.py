@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.core.protocols.fault import load_fault_class
+from splitbrain.harness.core.nemesis.fault import load_fault_class
 from splitbrain.harness.core.protocols.points import DETAILS, FILE_CALLS, UNTRACED, list_point_effects
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.crashes import FAULTS
 
 

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_name
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.core.records.row_events import ROW_LOAD
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 

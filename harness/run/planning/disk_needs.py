@@ -6,12 +6,12 @@ import contextlib
 
 import msgspec
 
+from splitbrain.harness.core.decisions.system_files import FileTarget, has_toml_suffix
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.copies import DiskRequest
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.system_files import FileTarget, has_toml_suffix
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.plan import Plan
 
 

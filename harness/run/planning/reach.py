@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
-from splitbrain.harness.core.followers import is_built_in
-from splitbrain.harness.core.primary_support import explain_no_primary
+from splitbrain.harness.core.decisions.followers import is_built_in
+from splitbrain.harness.core.decisions.primary_support import explain_no_primary
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.protocols.container_membership import get_container_membership
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import Target, get_limitations
-from splitbrain.harness.core.reach import REINSTALL_STEP, Reach
-from splitbrain.harness.core.registry import is_registered
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.records.reach import REINSTALL_STEP, Reach
+from splitbrain.harness.core.settings.registry import is_registered
 from splitbrain.harness.store.plan import Plan
 
 POWER_EFFECT = "disk:power"

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.followers import is_built_in
+from splitbrain.harness.core.decisions.followers import is_built_in
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise, select_promise
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.store.plan import Plan
 
 SET = "set"

@@ -13,31 +13,31 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.check.losses.erasing import WORKLOAD_HINT, CountsLosses
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.behind import PROBE_KEY
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.decisions.behind import PROBE_KEY
+from splitbrain.harness.core.decisions.hazards import Hazards, assume_worst
+from splitbrain.harness.core.decisions.node_roles import expects_controllers
+from splitbrain.harness.core.decisions.primary_support import can_name_primary, explain_no_primary
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure, list_failure_names
 from splitbrain.harness.core.failures.declaration import Design
 from splitbrain.harness.core.failures.layout import Layout
-from splitbrain.harness.core.hazards import Hazards, assume_worst
-from splitbrain.harness.core.node_roles import expects_controllers
-from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.primary_support import can_name_primary, explain_no_primary
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, POINT_EFFECT
 from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target, get_failover_time, get_limitations, node_names
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.registry import find, is_registered, list_registered
-from splitbrain.harness.core.system_files import FileTarget
-from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.durations import parse_max_outage
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find, is_registered, list_registered
+from splitbrain.harness.core.settings.urls import URL_CLUSTER
 from splitbrain.harness.run.planning.crash_needs import explain_unpromised, list_crash_effects
 from splitbrain.harness.run.planning.default_load import (
     accepts_loss,

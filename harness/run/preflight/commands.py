@@ -11,7 +11,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_command
+from splitbrain.harness.core.secrets.masking import MASK_IN_COMMAND, mask, mask_command
 from splitbrain.harness.run.planning.setup import Setup
 
 

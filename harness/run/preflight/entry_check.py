@@ -12,18 +12,18 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.error_words import explain_error, name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.events.subject import Promised
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, EntryPoint
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.proxies import WEB_PROXIES

@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import confirm_dangerous_faults, print_notices
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.clusters.survey.admission import confirm_dangerous_faults, print_notices
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.events.run import Warned
-from splitbrain.harness.core.fault_gate import Clearance, format_warnings
+from splitbrain.harness.core.nemesis.fault_gate import Clearance, format_warnings
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 

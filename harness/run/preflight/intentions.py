@@ -7,12 +7,12 @@ from typing import Any
 from splitbrain.harness.core.events.faults import ConditionsDeclared, ReachDeclared
 from splitbrain.harness.core.events.load import FixedLoad, ShardNodes, Shards, SparseKeys
 from splitbrain.harness.core.events.subject import OtherWorkloads
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, ReadAfterWrite
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.reach import Reach
+from splitbrain.harness.core.records.conditions import DeclaredConditions, ReadAfterWrite
+from splitbrain.harness.core.records.reach import Reach
 from splitbrain.harness.run.planning.reach import describe_reach
 from splitbrain.harness.run.planning.row_reads import needs_side_readers
 from splitbrain.harness.run.planning.setup import Setup

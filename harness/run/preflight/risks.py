@@ -13,11 +13,11 @@ from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.primaries import NoFailoverManager
 from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.events.subject import RisksRead
-from splitbrain.harness.core.fixes import FoundRisk, RecordedRisks, Risk
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
+from splitbrain.harness.core.verdicts.fixes import FoundRisk, RecordedRisks, Risk
 from splitbrain.harness.run.planning.setup import Setup
 
 SETTINGS_TIMEOUT_S = 4.0  # for one request

@@ -6,7 +6,7 @@ import asyncio
 import math
 from typing import Any
 
-from splitbrain.harness.clusters.admission import count_client_connections, describe_fewer_clients, fit_clients, print_notices
+from splitbrain.harness.clusters.survey.admission import count_client_connections, describe_fewer_clients, fit_clients, print_notices
 from splitbrain.harness.clusters.url.backend import MECHANISMS
 from splitbrain.harness.clusters.url.session import confirm, confirm_writes, run_preflight
 from splitbrain.harness.core.errors import UsageError

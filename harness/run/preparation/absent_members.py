@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 
-from splitbrain.harness.clusters.connections import has_name
-from splitbrain.harness.clusters.services import get_service_name
+from splitbrain.harness.clusters.survey.connections import has_name
+from splitbrain.harness.clusters.survey.services import get_service_name
 from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from splitbrain.harness.clusters.connections import names_host
-from splitbrain.harness.clusters.detection import find_proxy_program
-from splitbrain.harness.core.addressing import Addressing
+from splitbrain.harness.clusters.survey.connections import names_host
+from splitbrain.harness.clusters.survey.detection import find_proxy_program
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.run.preparation.survey import SystemReport
 
 

@@ -16,16 +16,16 @@ from urllib.parse import quote
 
 import msgspec
 
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.services import Link, Service, choose_entry, list_application_services, map_services
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.services import Link, Service, choose_entry, list_application_services, map_services
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.host_headers import LOCAL_HOSTS, find_accepted_host
-from splitbrain.harness.core.openapi import Document, is_document
 from splitbrain.harness.core.util.http_request import send_request
 from splitbrain.harness.core.util.proxies import WEB_PROXIES
+from splitbrain.harness.steps.host_headers import LOCAL_HOSTS, find_accepted_host
+from splitbrain.harness.steps.openapi import Document, is_document
 
 if TYPE_CHECKING:
-    from splitbrain.harness.clusters.docker.project import Project
+    from splitbrain.harness.clusters.docker.attached.project import Project
     from splitbrain.harness.clusters.kubernetes.project import PodProject
 
 

@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.core.fix_steps import STEPS_KEY
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY
 
 
 class ChosenSettings(NamedTuple):

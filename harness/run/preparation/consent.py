@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.admission import (
+from splitbrain.harness.clusters.survey.admission import (
     CONSENT_HINT,
     NOTHING_WRITTEN,
     can_ask,
@@ -18,12 +18,12 @@ from splitbrain.harness.clusters.admission import (
     is_agreed,
     print_notices,
 )
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.database import may_load_application
 from splitbrain.harness.run.preparation.decision import Decision

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.detection import DetectedSystem
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
+from splitbrain.harness.core.records.coordination import Coordination
 
 
 def locate_coordinators(surveyed: Coordination, system: DetectedSystem, labels: Mapping[str, str]) -> Coordination:

@@ -9,13 +9,13 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.detection import can_detect
+from splitbrain.harness.clusters.survey.detection import can_detect
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.masking import MASK_IN_COMMAND
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, DiskRequest
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.system_files import has_toml_suffix
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.secrets.masking import MASK_IN_COMMAND
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.formatting import print_progress
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, make_target
@@ -57,8 +57,8 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[Plan]:
 
 def _find_mountable_data(plan: Plan) -> dict[str, tuple[str, ...]]:
     """Return each service's data folders that the disks of the plan's copy miss, and that those of another copy could hold."""
-    from splitbrain.harness.clusters.docker.copies.disks import can_have_more_disks
-    from splitbrain.harness.clusters.docker.copies.disks_folders import select_mountable
+    from splitbrain.harness.clusters.docker.copies.disks.disks import can_have_more_disks
+    from splitbrain.harness.clusters.docker.copies.disks.disks_folders import select_mountable
     from splitbrain.harness.run.preparation.missed_data import find_missed_data
 
     assert plan.copy is not None
@@ -74,8 +74,8 @@ def _announce_second_start(missed: Mapping[str, Sequence[str]]) -> None:
 @contextlib.contextmanager
 def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool = False) -> Iterator[Plan]:
     """Start one copy, and yield the plan that attaches to it."""
+    from splitbrain.harness.clusters.docker.copies.isolation.user_commands import export_variables
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
-    from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
     from splitbrain.harness.run.planning.disk_needs import build_disk_request
     from splitbrain.harness.run.preparation.startup import read_ready_timeout
     from splitbrain.harness.run.preparation.stored_settings import list_kinds

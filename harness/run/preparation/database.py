@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.clusters.application_map import ApplicationMap
-from splitbrain.harness.clusters.detection import DetectedSystem
-from splitbrain.harness.core.aliases import normalize_name
-from splitbrain.harness.core.behind import (
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.clusters.survey.application_map import ApplicationMap
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
+from splitbrain.harness.core.decisions.aliases import normalize_name
+from splitbrain.harness.core.decisions.behind import (
     AUTO,
     DATABASE_OPTION,
     NONE,
@@ -22,14 +22,14 @@ from splitbrain.harness.core.behind import (
     may_be_application,
     qualify_options,
 )
-from splitbrain.harness.core.durations import AssumedSeconds
+from splitbrain.harness.core.decisions.hazards import Hazards, assume_data
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.hazards import Hazards, assume_data
-from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.settings.durations import AssumedSeconds
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import SystemReport, describe_independent, inspect_project, open_project
 from splitbrain.harness.store.plan import Plan

@@ -11,16 +11,16 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import check_connections, fit_clients, format_unchecked_risk, has_room_for
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTIONS, get_database_choice
+from splitbrain.harness.clusters.survey.admission import check_connections, fit_clients, format_unchecked_risk, has_room_for
+from splitbrain.harness.core.decisions.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTIONS, get_database_choice
+from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
+from splitbrain.harness.core.decisions.node_roles import Topology
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import AccessError, SetupError
-from splitbrain.harness.core.hazards import Hazards, assess_survey
-from splitbrain.harness.core.node_roles import Topology
-from splitbrain.harness.core.options import leave_open
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedSql
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.options import leave_open
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.request import Request

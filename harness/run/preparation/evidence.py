@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.core import defaults
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.core.decisions.hazards import Hazards, explain_restart_by_watcher
+from splitbrain.harness.core.decisions.restart_evidence import NOT_TRIED, RestartEvidence
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import Hazards, explain_restart_by_watcher
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.restart_evidence import NOT_TRIED, RestartEvidence
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
@@ -77,7 +77,7 @@ def gather_evidence(plan: Plan, project: ProjectReport, system: SystemReport | N
 
 def read_surroundings(nodes: Sequence[str]) -> RunningProject:
     """Inspect these containers and those around them. Docker's SDK is loaded only now."""
-    from splitbrain.harness.clusters.docker.engine import Engine
+    from splitbrain.harness.clusters.docker.engine.engine import Engine
     from splitbrain.harness.clusters.docker.restart_trial.original import read_running_project
 
     with contextlib.closing(Engine()) as engine, engine.translate_errors("inspecting the project's containers"):

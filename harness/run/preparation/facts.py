@@ -9,17 +9,17 @@ from functools import partial
 
 import msgspec
 
-from splitbrain.harness.clusters.entry_points import parse_via
-from splitbrain.harness.core import defaults
+from splitbrain.harness.clusters.survey.entry_points import parse_via
+from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.options import ALL_FOLLOWING
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.restart_evidence import RestartEvidence
-from splitbrain.harness.core.system_files import has_toml_suffix
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.options import ALL_FOLLOWING
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preparation.absent_members import list_absent_members
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
@@ -124,7 +124,7 @@ def inspect_selection(plan: Plan) -> ProjectReport:
     if plan.ssh:
         return inspect_hosts(plan.ssh, plan.target_options, plan.target)
     if plan.offline and not plan.namespace:  # inspecting a remote Engine would build it
-        from splitbrain.harness.clusters.docker.images import require_helper_image
+        from splitbrain.harness.clusters.docker.engine.images import require_helper_image
 
         require_helper_image()
     return inspect_project(plan.attach, plan.target_options, plan.target)

@@ -8,13 +8,13 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.clusters.detection import find_proxy_program
+from splitbrain.harness.clusters.survey.detection import find_proxy_program
+from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.system_files import FileTarget
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.launchers import is_idle, name_program, strip_launchers
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, split_calls
 

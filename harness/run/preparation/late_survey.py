@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, describe_reach, print_notices
+from splitbrain.harness.clusters.survey.admission import CONSENT_HINT, NOTHING_WRITTEN, describe_reach, print_notices
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.run.planning.setup import Setup, check_faults

@@ -8,21 +8,21 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
-from splitbrain.harness.clusters.docker.copies.running_original import find_running_original
-from splitbrain.harness.clusters.docker.project import Project, open_project
-from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
-from splitbrain.harness.core.aliases import Aliases, resolve_names
+from splitbrain.harness.clusters.docker.attached.project import Project, open_project
+from splitbrain.harness.clusters.docker.copies.settings.running_original import find_running_original
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import DetectedSystem, detect_systems
+from splitbrain.harness.clusters.survey.logins import remember_refusal, settle_logins
+from splitbrain.harness.core.decisions.aliases import Aliases, resolve_names
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.events.projects import MissingSettings
-from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.original_settings import HasLiveSettings, LiveSetting
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.options import ALL_FOLLOWING
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_name_list

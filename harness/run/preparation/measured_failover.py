@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.recipes import cache_root
-from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.clusters.install.recipes import cache_root
+from splitbrain.harness.core.secrets.masking import mask_option
 
 MIN_FAILOVER_S = 0.1  # shorter times are not failovers
 

@@ -6,10 +6,10 @@ import contextlib
 
 import msgspec
 
-from splitbrain.harness.clusters.application_map import ApplicationMap
 from splitbrain.harness.clusters.attached.data_folders import find_mount_point
-from splitbrain.harness.clusters.detection import DetectedSystem
-from splitbrain.harness.core.behind import AUTO, DATABASE_OPTION, NONE, get_database_choice, select_database_options
+from splitbrain.harness.clusters.survey.application_map import ApplicationMap
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
+from splitbrain.harness.core.decisions.behind import AUTO, DATABASE_OPTION, NONE, get_database_choice, select_database_options
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.run.preparation.startup import await_startup

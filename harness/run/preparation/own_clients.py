@@ -1,6 +1,6 @@
 """Keeps a user's own client from the original while it tests a copy, whose servers may advertise the original's addresses.
 
-Python's sockets are always confined to the copy (`docker/endpoints.py`), which covers the built-in targets and system files. A client
+Python's sockets are always confined to the copy (`docker/network/endpoints.py`), which covers the built-in targets and system files. A client
 program gets a gate. Any other client is refused if an advertised address or a published port is open outside the copy.
 """
 
@@ -15,12 +15,12 @@ from collections.abc import Iterator
 from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.clusters.clients.original_addresses import OriginalAddresses, guard_original
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class
 
 # These connect through Python's sockets, or, like libpq, follow no advertised address.
 CONFINED_LIBRARIES = frozenset({

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import msgspec
 
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.decisions.restart_evidence import NOT_TRIED
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.target import get_declared_options
-from splitbrain.harness.core.restart_evidence import NOT_TRIED
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import decide

@@ -6,9 +6,9 @@ import os
 import shlex
 from pathlib import Path
 
-from splitbrain.harness.clusters.admission import print_notices
-from splitbrain.harness.core.compose_option import format_path, list_nearby_files
+from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings.compose_option import format_path, list_nearby_files
 from splitbrain.harness.store.plan import Plan, check_attach, locate_compose_files
 
 NOT_STARTED = "nothing was started"
@@ -23,7 +23,7 @@ def settle_project_files(plan: Plan, command: str = "run") -> None:
     locate_compose_files(plan)
     if not plan.compose_files:
         return
-    from splitbrain.harness.clusters.docker.copies.discovery import discover_source
+    from splitbrain.harness.clusters.docker.copies.project.discovery import discover_source
 
     check_attach(plan)
     _check_context(plan)

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.compose_option import (
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings.compose_option import (
     FILE_SUFFIXES,
     format_path,
     format_project,
@@ -18,9 +19,8 @@ from splitbrain.harness.core.compose_option import (
     read_project_name,
     split_compose_files,
 )
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.urls import is_url
+from splitbrain.harness.core.settings.registry import list_registered
+from splitbrain.harness.core.settings.urls import is_url
 from splitbrain.harness.store.kinds import is_stored_run
 
 # With one of these, even an empty one, the user means something else than a copy of the current folder's project.

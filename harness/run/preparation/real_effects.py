@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.admission import is_agreed, print_notices
+from splitbrain.harness.clusters.survey.admission import is_agreed, print_notices
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.store.plan import Plan
 
@@ -31,9 +31,9 @@ class Original(NamedTuple):
 
 def find_original(plan: Plan) -> Original:
     """Ask the Engine from which files the plan's containers were started. FILE stands for files that are not known."""
-    from splitbrain.harness.clusters.docker.attach import select_containers
-    from splitbrain.harness.clusters.docker.engine import Engine
-    from splitbrain.harness.clusters.docker.labelled_files import describe_origin
+    from splitbrain.harness.clusters.docker.attached.attach import select_containers
+    from splitbrain.harness.clusters.docker.compose.labelled_files import describe_origin
+    from splitbrain.harness.clusters.docker.engine.engine import Engine
 
     with contextlib.closing(Engine()) as engine, engine.translate_errors("inspecting the containers"):
         names = [node.label for node in select_containers(engine, plan.attach).nodes]

@@ -6,12 +6,12 @@ import os.path
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Protocol, TypeVar
 
-from splitbrain.harness.clusters.connections import group_connected, names_host
-from splitbrain.harness.clusters.detection import DetectedSystem
+from splitbrain.harness.clusters.survey.connections import group_connected, names_host
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES
 from splitbrain.harness.core.protocols.containers import Container, LoginRank, Survey
 from splitbrain.harness.core.protocols.server_programs import OutsideManager, list_server_programs
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 
 
 class Outcome(Protocol):

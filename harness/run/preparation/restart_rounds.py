@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.formatting import format_name_list

@@ -14,16 +14,16 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import ensure_images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.images import ensure_images
 from splitbrain.harness.clusters.docker.restart_trial.likeness import match_running_project
 from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject, get_service
 from splitbrain.harness.clusters.docker.restart_trial.stand_in import StandIn
+from splitbrain.harness.clusters.survey.admission import print_notices
+from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.preparation.restart_rounds import RestartRounds
 from splitbrain.harness.run.preparation.startup import read_ready_timeout

@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.behind import select_own_options
-from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.target_loading import format_target_options, load_target_class
+from splitbrain.harness.core.decisions.behind import select_own_options
+from splitbrain.harness.core.decisions.target_loading import format_target_options, load_target_class
+from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.planning.default_load import choose_loss_workload
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,

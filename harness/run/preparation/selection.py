@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import (

@@ -6,18 +6,13 @@ import contextlib
 import re
 from collections.abc import Callable, Sequence
 
-from splitbrain.harness.clusters.admission import (
-    STARTING,
-    STARTUP_LIMIT_S,
-    STARTUP_POLL_S,
-    StartupWait,
-)
-from splitbrain.harness.clusters.connections import has_name, names_host
+from splitbrain.harness.clusters.survey.admission import STARTING, STARTUP_LIMIT_S, STARTUP_POLL_S, StartupWait
+from splitbrain.harness.clusters.survey.connections import has_name, names_host
+from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.errors import StartingError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.retries import compute_retry_wait_s
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.launchers import is_idle, name_program
@@ -103,8 +98,8 @@ def _note_stalled_members(plan: Plan, project: ProjectReport) -> None:
     earliest = clock.time() - scale_limit(FORMING_AGE_S)
     awaited = [each for each in project.unknown if each.service not in copy.stalled and each.started > earliest]
     if late := [each.name for each in awaited if any(_lacks_server(each, system, project) for system in project.systems)]:
-        from splitbrain.harness.clusters.docker.copies.stalls import await_stalls
-        from splitbrain.harness.clusters.docker.engine import Engine
+        from splitbrain.harness.clusters.docker.copies.start.stalls import await_stalls
+        from splitbrain.harness.clusters.docker.engine.engine import Engine
 
         with contextlib.closing(Engine()) as engine:
             copy.stalled.update(await_stalls(engine, late))
@@ -145,7 +140,7 @@ def _list_late_members(plan: Plan, project: ProjectReport, began: float) -> list
 
 
 def _is_not_up_yet(why_left_out: str) -> bool:
-    from splitbrain.harness.clusters.docker.states import STATE_DESCRIPTIONS
+    from splitbrain.harness.clusters.docker.engine.states import STATE_DESCRIPTIONS
 
     return "restart loop" in why_left_out or STATE_DESCRIPTIONS["created"] in why_left_out
 

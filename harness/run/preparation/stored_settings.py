@@ -13,18 +13,18 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.copies.binds import is_within
-from splitbrain.harness.clusters.docker.copies.settings_files import list_project_containers, read_copy_folders
-from splitbrain.harness.clusters.docker.copies.settings_writer import SettingsWriter
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.copies.isolation.binds import is_within
+from splitbrain.harness.clusters.docker.copies.settings.settings_files import list_project_containers, read_copy_folders
+from splitbrain.harness.clusters.docker.copies.settings.settings_writer import SettingsWriter
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.labels import SERVICE
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy, SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import Files, HasStoredSettings, StoredSettings
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.registry import list_registered
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings

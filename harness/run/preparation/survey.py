@@ -16,16 +16,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import (
+from splitbrain.harness.clusters.attached.data_folders import add_data_risk, find_host_named_folder
+from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
+from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
+from splitbrain.harness.clusters.survey.admission import (
     CHANGE_FILES_HINT,
     describe_free_connections,
     describe_reach,
     fit_survey_to_copy,
     note_missing_survey,
 )
-from splitbrain.harness.clusters.attached.data_folders import add_data_risk, find_host_named_folder
-from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
-from splitbrain.harness.clusters.detection import (
+from splitbrain.harness.clusters.survey.detection import (
     DetectedSystem,
     adopt_instance_options,
     describe_undetected,
@@ -33,10 +34,13 @@ from splitbrain.harness.clusters.detection import (
     find_system,
     select_instance_nodes,
 )
-from splitbrain.harness.clusters.entry_points import EntryPointRow, list_entry_points
-from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
-from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.clusters.survey.entry_points import EntryPointRow, list_entry_points
+from splitbrain.harness.clusters.survey.logins import remember_refusal, settle_logins
+from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
+from splitbrain.harness.core.decisions.node_roles import Topology, describe_topology, make_target_site
+from splitbrain.harness.core.decisions.restart_evidence import Settings
+from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import (
     AccessError,
@@ -48,21 +52,17 @@ from splitbrain.harness.core.errors import (
     UsageError,
     summarize_error,
 )
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import Hazards, assess_survey
-from splitbrain.harness.core.node_roles import Topology, describe_topology, make_target_site
-from splitbrain.harness.core.options import ALL_FOLLOWING, leave_open
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.cluster import Attach, Cluster, Ssh
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.core.restart_evidence import Settings
-from splitbrain.harness.core.shared_data import SharedData
-from splitbrain.harness.core.system_files import FileTarget
-from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.records.coordination import Coordination
+from splitbrain.harness.core.records.shared_data import SharedData
+from splitbrain.harness.core.settings.options import ALL_FOLLOWING, leave_open
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.node_labels import name_containers_by_service
@@ -78,7 +78,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
 
 if TYPE_CHECKING:
-    from splitbrain.harness.clusters.docker.project import Project
+    from splitbrain.harness.clusters.docker.attached.project import Project
     from splitbrain.harness.clusters.kubernetes.project import PodProject
     from splitbrain.harness.clusters.ssh.inspector import HostServices
 
@@ -296,7 +296,7 @@ def open_project(attach: Attach) -> AbstractAsyncContextManager[Project]:
     copy = attach.copy
     if copy is not None and copy.host and (host := load_cluster_class(copy.host).copy_host) is not None:
         return host.open_project(copy)
-    from splitbrain.harness.clusters.docker import project
+    from splitbrain.harness.clusters.docker.attached import project
 
     return project.open_project(attach)
 
@@ -374,7 +374,7 @@ async def _inspect_systems(
     environment: Environment, options: Mapping[str, Any], target: str = "", copy: Copy | None = None
 ) -> ProjectReport:
     """Detect the systems among the containers or hosts, and inspect each one."""
-    from splitbrain.harness.clusters.docker.project import Project
+    from splitbrain.harness.clusters.docker.attached.project import Project
 
     # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)

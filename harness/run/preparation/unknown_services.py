@@ -15,9 +15,9 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.data_folders import CODE_MOUNT, SIDE_FOLDER
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
-from splitbrain.harness.clusters.detection import DetectedSystem
-from splitbrain.harness.clusters.known_stores import COORDINATORS
-from splitbrain.harness.clusters.services import HOST_IN_TEXT, IDLE_PROGRAMS, get_service_name, list_named_hosts, map_services
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
+from splitbrain.harness.clusters.survey.known_stores import COORDINATORS
+from splitbrain.harness.clusters.survey.services import HOST_IN_TEXT, IDLE_PROGRAMS, get_service_name, list_named_hosts, map_services
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.formatting import format_name_list
 

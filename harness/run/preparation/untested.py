@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.services import get_service_name
-from splitbrain.harness.clusters.stores import ONLY_FILES, StoreFinder
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.services import get_service_name
+from splitbrain.harness.clusters.survey.stores import ONLY_FILES, StoreFinder
 from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.preparation.absent_members import format_selection_without

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 
+from splitbrain.harness.core.decisions.restart_evidence import HasVolatileSettings, ServerSettings, Settings
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.restart_evidence import HasVolatileSettings, ServerSettings, Settings
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 QUERY_TIMEOUT_S = 3.0

@@ -9,7 +9,7 @@ from typing import Any
 
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.run import Proved
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.progress.early_check import RARELY, wait_for_violation
 from splitbrain.harness.run.progress.episode_round import shows_lost_write
 from splitbrain.harness.run.progress.live import LiveView

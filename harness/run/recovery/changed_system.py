@@ -9,17 +9,17 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, cast
 
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances
-from splitbrain.harness.clusters.logins import CHECK_TIMEOUT_S, RETRY_INTERVAL_S, await_logins
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options, detect_instances
+from splitbrain.harness.clusters.survey.logins import CHECK_TIMEOUT_S, RETRY_INTERVAL_S, await_logins
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes, make_target_site
+from splitbrain.harness.core.decisions.readiness import start_ready_timeout
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.events.base import EventSink
 from splitbrain.harness.core.events.projects import AppliedChange, ChangeDoubt, LoginRemoved
 from splitbrain.harness.core.events.run import Untested
-from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.containers import Instance, OfferedLogin
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import start_ready_timeout
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
 from splitbrain.harness.store.plan import Plan

@@ -11,12 +11,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S, RETRY_INTERVAL_S
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, RETRY_INTERVAL_S
-from splitbrain.harness.core.service import get_recovery_allowance_s, is_answer, is_read_only_txn
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.core.verdicts.service import get_recovery_allowance_s, is_answer, is_read_only_txn
 from splitbrain.harness.run.workers.attached_load import SERVER_FULL
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Collection
 from typing import Any
 
-from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.service import is_answer, is_read_only_txn
+from splitbrain.harness.core.records.not_leader import is_not_leader
+from splitbrain.harness.core.verdicts.service import is_answer, is_read_only_txn
 
 CONSUMING_OPS = ("drain", "dequeue", "ack")
 IDLE_NS = 1_000_000_000  # longer than any pause between two final reads

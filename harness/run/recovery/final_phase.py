@@ -11,7 +11,8 @@ from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, SUGGESTED_W
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.doubled_writes import MayDoubleWrites
+from splitbrain.harness.core.decisions.node_roles import list_controllers, list_data_nodes, list_serving_nodes
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.recovery import (
     DoublesCounted,
@@ -23,17 +24,16 @@ from splitbrain.harness.core.events.recovery import (
 )
 from splitbrain.harness.core.events.replicas import IdenticalReplicasPromised, ReplicasCompared
 from splitbrain.harness.core.events.run import HookFailed, Untested
-from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes, list_serving_nodes
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectsWrites
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.records.doubled_writes import MayDoubleWrites
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.write_doubts import ARRIVING, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.verdicts.write_doubts import ARRIVING, INCOMPLETE, WriteDoubt
 from splitbrain.harness.run.recovery.final_outages import FinalOutages
 from splitbrain.harness.run.recovery.final_wait import (
     MAX_PAUSE_S,

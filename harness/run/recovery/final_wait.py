@@ -25,10 +25,10 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.recovery import FinalWaitResult
-from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.records.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 from splitbrain.harness.run.recovery.late_writes import Arrivals, LateWrites

@@ -12,8 +12,8 @@ import contextlib
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
 from splitbrain.harness.core.events.base import EventSink
 from splitbrain.harness.core.events.recovery import Restarted, RestartRefused
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Sequence
 from itertools import pairwise
 
-from splitbrain.harness.clusters.detection import find_proxy_program
+from splitbrain.harness.clusters.survey.detection import find_proxy_program
 from splitbrain.harness.core.events.base import EventSink
 from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
 from splitbrain.harness.core.events.recovery import NotRecovered

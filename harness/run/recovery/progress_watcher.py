@@ -20,15 +20,15 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
 from splitbrain.harness.check.final_reads.final_wait import IN_SYNC
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes
+from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.node_roles import list_serving_nodes
+from splitbrain.harness.core.nemesis.fault import Running
+from splitbrain.harness.core.nemesis.schedule import SERVED
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.entry_point import FLOATING_NODE
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.schedule import SERVED
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
-from splitbrain.harness.core.service import is_read_only_txn
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 from splitbrain.harness.run.recovery.final_wait import wait_until_in_sync
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from splitbrain.harness.run.watchers.primary_watcher import PrimaryWatcher

@@ -13,15 +13,15 @@ import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.core.decisions.erasure import read_erasure
+from splitbrain.harness.core.decisions.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.projects import SetUpAgain
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import Warned
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.recreation import RepeatsSetUp
-from splitbrain.harness.core.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
 from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
@@ -97,7 +97,7 @@ class SecondSetUp:
         await retry_hook(running.target, hook, running.cluster, self._folder)
 
     async def _repeat_command(self) -> None:
-        from splitbrain.harness.clusters.docker.copies.set_up_command import repeat_set_up  # it loads Docker's SDK
+        from splitbrain.harness.clusters.docker.copies.start.set_up_command import repeat_set_up  # it loads Docker's SDK
 
         assert self._plan.copy is not None
         cancel, limit_s = threading.Event(), start_ready_timeout(self._system.target).limit_s

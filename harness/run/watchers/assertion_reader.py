@@ -16,8 +16,8 @@ from pathlib import Path
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.run import Untested
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, SdkOutput
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count, shorten

@@ -19,16 +19,16 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.node_roles import list_data_nodes, make_target_site
+from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S, has_default_timeout, start_ready_timeout
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.base import Event, EventSink
 from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore, UnexpectedExit
 from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered, Rejoined
-from splitbrain.harness.core.node_roles import list_data_nodes, make_target_site
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, has_default_timeout, start_ready_timeout
-from splitbrain.harness.core.service import is_read_only_txn
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.verdicts.service import is_read_only_txn
 from splitbrain.harness.run.watchers.absent_node import AbsentNode, LogReader, RepeatedError, generalize_line
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
 from splitbrain.harness.run.watchers.rejoin_watcher import probe_node

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes
+from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.core.events.base import Event, EventSink
 from splitbrain.harness.core.events.cluster import CaughtUp, Change, NodeChanged, Nodes
-from splitbrain.harness.core.node_roles import list_serving_nodes
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.run.watchers.rejoin_watcher import PROBE_EVERY_S, probe_node
 
 

@@ -1,4 +1,4 @@
-"""Records the times in which this machine was overloaded (`core/overload.py`)."""
+"""Records the times in which this machine was overloaded (`core/decisions/overload.py`)."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from statistics import fmean
 
+from splitbrain.harness.core.decisions.overload import CPU, MEMORY, WINDOW_S
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.overload import CPU, MEMORY, WINDOW_S
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import NORMAL_LOAD
 from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter

@@ -7,17 +7,17 @@ import logging
 from collections.abc import Callable, Sequence
 
 from splitbrain.harness.check.timeline.primary_polls import FIRST_POLLS_NS
+from splitbrain.harness.core.decisions.leader_groups import LeaderGroups
+from splitbrain.harness.core.decisions.node_roles import make_target_site
+from splitbrain.harness.core.decisions.primary_support import can_name_primary
+from splitbrain.harness.core.decisions.role_poll import CURRENT_POLL, RolePoll
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.primaries import GroupFailover, GroupsFound, PrimaryChanged, RoleAnswer
 from splitbrain.harness.core.events.run import HookFailed
-from splitbrain.harness.core.leader_groups import LeaderGroups
-from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Leaders
-from splitbrain.harness.core.role_poll import CURRENT_POLL, RolePoll
-from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults

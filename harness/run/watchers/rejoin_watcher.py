@@ -11,15 +11,15 @@ from __future__ import annotations
 
 import asyncio
 
+from splitbrain.harness.core.decisions.followers import ask_ready
+from splitbrain.harness.core.decisions.node_roles import make_target_site
+from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.events.base import Event, EventSink
 from splitbrain.harness.core.events.cluster import Change, NodeChanged
 from splitbrain.harness.core.events.primaries import TermEnded
 from splitbrain.harness.core.events.recovery import Rejoined, Rejoining
-from splitbrain.harness.core.followers import ask_ready
-from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults

@@ -16,7 +16,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.masking import mask, mask_data
+from splitbrain.harness.core.secrets.masking import mask, mask_data
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.store.assertions import Kind
 

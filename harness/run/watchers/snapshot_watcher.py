@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.schedule import SNAPSHOT_TAKEN
+from splitbrain.harness.core.nemesis.schedule import SNAPSHOT_TAKEN
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.store.logs import find_service_logs
 

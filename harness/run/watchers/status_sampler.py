@@ -15,16 +15,16 @@ from typing import Any, Protocol, runtime_checkable
 
 import msgspec
 
+from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.core.events.run import HookFailed
 from splitbrain.harness.core.events.status import StatusRules
-from splitbrain.harness.core.masking import mask_value
-from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.status import StatusInvariant, StatusSample, explain_wrong_type
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.secrets.masking import mask_value
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug, locate_in_user_code

@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import TypeVar
 
+from splitbrain.harness.core.decisions.role_poll import NO_TIMELY_ANSWER
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE, OK, TIMED_OUT, Op
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.role_poll import NO_TIMELY_ANSWER
 from splitbrain.harness.core.util.deadlines import SLOWDOWN_VARIABLE, scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 

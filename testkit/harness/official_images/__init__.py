@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from splitbrain.harness.clusters.recipes import wheel_programs
+from splitbrain.harness.clusters.install.recipes import wheel_programs
 from splitbrain.targets.nats.start import RECIPES
 from testkit.harness.copies import prepare_image
 

@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.apps.recording.accepted import load_accepted
 from splitbrain.harness.check import assessment_rules, row_verdict
 from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.rulings import ALL, Doubt, Finding, Scope, Waiver, decide
-from splitbrain.harness.core.verdict import Anomaly, Reason
-from splitbrain.harness.recording.accepted import load_accepted
+from splitbrain.harness.core.verdicts.rulings import ALL, Doubt, Finding, Scope, Waiver, decide
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.accepted_rows import load_accepted_rows
 from splitbrain.harness.store.assessment import AssessedService, Part

@@ -5,7 +5,7 @@ from unittest.mock import ANY, MagicMock
 
 import pytest
 
-from splitbrain.harness.check import checking, collecting, crash_sweep
+from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.checking import check_case, check_path, check_run, read_and_check
 from splitbrain.harness.check.explaining import histories, runs
 from splitbrain.harness.check.explanations import run_settings
@@ -16,15 +16,16 @@ from splitbrain.harness.check.jobs import checker_options
 from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest
 from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.rules import nothing_observed
-from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.run import Proved
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
+from splitbrain.harness.core.settings import registry
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.sweeps import verdict
 
 S = 1_000_000_000
 NO_OPTIONS = CheckRequest()
@@ -369,7 +370,7 @@ def test_a_path_that_cannot_be_checked_has_an_error_and_no_verdict(monkeypatch, 
 
 def test_a_sweep_is_checked_only_against_its_own_rules(monkeypatch, tmp_path):
     monkeypatch.setattr(checking, "identify_run", {tmp_path: CRASH_SWEEP}.get)
-    monkeypatch.setattr(crash_sweep, "check_sweep", lambda path, check: SimpleNamespace(path=path, check=check))
+    monkeypatch.setattr(verdict, "check_sweep", lambda path, check: SimpleNamespace(path=path, check=check))
     allowed = CheckRequest(budget=Budget(1, 1), allow_code=True, notes_route=True)
     case, sweep = check_run(tmp_path, allowed, has_idle_core=False)
     assert (case, sweep.path, sweep.check.func) == (None, tmp_path, check_path)

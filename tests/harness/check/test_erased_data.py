@@ -6,13 +6,13 @@ import pytest
 import yaml
 
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes, list_volume_fixes
-from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
-from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.clusters.docker.copies.disks.backings import add_borrowed, list_backings
+from splitbrain.harness.core.decisions.erasure import read_erasure
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import Backing, ProjectDown, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.events.subject import Subject
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import go_without_compose, is_locked, make_part, read_changed, write

@@ -3,16 +3,16 @@
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.apps.recording.choosing import Link, list_pairs
+from splitbrain.harness.apps.verdict.judge import Judge
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.interface.observed import has_observations
 from splitbrain.harness.check.jobs.case import CheckRequest
-from splitbrain.harness.check.scenarios.judge import Judge
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
-from splitbrain.harness.recording.choosing import Link, list_pairs
 from splitbrain.harness.store.trials import Change
 from tests.harness.memory_shop import Shop, pay
 from tests.harness.recorded_footprints import book

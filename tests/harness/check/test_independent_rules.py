@@ -12,9 +12,9 @@ from splitbrain.harness.check.collecting import collect_evidence
 from splitbrain.harness.check.explaining import histories, runs
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.rules import catalog, record_checks
-from splitbrain.harness.core.rule_lists import RULE_FAILED
-from splitbrain.harness.core.rulings import ALL, Waiver, decide
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rule_lists import RULE_FAILED
+from splitbrain.harness.core.verdicts.rulings import ALL, Waiver, decide
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.logs import STAMP_LENGTH
 from testkit.checkers.histories_availability import store_register_run
 from testkit.simulation.running import play

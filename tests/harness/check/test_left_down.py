@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.check.restarts.left_down import add_left_down
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.impact import Impact
-from splitbrain.harness.core.restarts import Host, HostedContainer, RestartPolicy, read_restart_policy
+from splitbrain.harness.core.records.restarts import Host, HostedContainer, RestartPolicy, read_restart_policy
 from splitbrain.harness.store.results import Results
 
 POWER_CUT = SimpleNamespace(kind="power", in_place=True, value={"nodes": ["n1"]}, impact=Impact(disk="unsynced"))

@@ -15,17 +15,17 @@ from splitbrain.harness.check.jobs.case import extract_phases
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.replicas.differences import find_differences
-from splitbrain.harness.core import followers
+from splitbrain.harness.core.decisions import followers
+from splitbrain.harness.core.decisions.node_roles import list_controllers
+from splitbrain.harness.core.decisions.readiness import await_ready
 from splitbrain.harness.core.errors import Definite, NotLeader, SetupError, UsageError
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.node_roles import list_controllers
+from splitbrain.harness.core.nemesis.fault import Running, View
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.readiness import await_ready
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.clients.leader_routes import FollowerRefusals

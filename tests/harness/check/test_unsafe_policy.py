@@ -5,8 +5,8 @@ import pytest
 
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.fixes import Change, FoundRisk, RecordedRisks
-from splitbrain.harness.core.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.records.restarts import RESTART_PROGRAM
+from splitbrain.harness.core.verdicts.fixes import Change, FoundRisk, RecordedRisks
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 
 

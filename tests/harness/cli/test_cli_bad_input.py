@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 
 TOP = Path(__file__).resolve().parents[3]
 

@@ -11,12 +11,12 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands.diff_command import DiffOptions, _compare
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.docker.attached.read_only import open_containers
+from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.engine import LABEL, Engine, run_labels
-from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.clusters.docker.read_only import open_containers
-from splitbrain.harness.clusters.docker.removal import remove_run
+from splitbrain.harness.clusters.docker.engine.engine import LABEL, Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan

@@ -9,8 +9,8 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker import leftovers as on_docker
-from splitbrain.harness.clusters.docker.images import BASE
+from splitbrain.harness.clusters.docker.cleanup import leftovers as on_docker
+from splitbrain.harness.clusters.docker.engine.images import BASE
 from splitbrain.harness.clusters.local import leftovers as on_this_machine
 from splitbrain.harness.clusters.ssh import leftovers as on_hosts
 from splitbrain.harness.core.errors import SetupError

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly
 from testkit.harness.stored_runs import write_stored_run

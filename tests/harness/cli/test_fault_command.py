@@ -15,7 +15,7 @@ from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism

@@ -13,10 +13,10 @@ from splitbrain.harness.cli.app import app, main
 from splitbrain.harness.cli.commands import look_command, run_command, search_command
 from splitbrain.harness.cli.option_groups import ContainerOptions, LimitOptions, ProjectOptions
 from splitbrain.harness.cli.plan_options import plan_from_options
-from splitbrain.harness.clusters.docker.attach import _in_project
-from splitbrain.harness.clusters.docker.engine import RUN
-from splitbrain.harness.clusters.docker.labelled_files import describe_origin
-from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
+from splitbrain.harness.clusters.docker.attached.attach import _in_project
+from splitbrain.harness.clusters.docker.compose.labelled_files import describe_origin
+from splitbrain.harness.clusters.docker.engine.engine import RUN
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.run.preparation.project_selection import select_project

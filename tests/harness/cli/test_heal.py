@@ -14,10 +14,10 @@ import pytest
 from splitbrain.harness.cli.commands import heal_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.attached import records
-from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
-from splitbrain.harness.clusters.docker import leftovers as docker_leftovers
+from splitbrain.harness.clusters.docker.cleanup import leftovers as docker_leftovers
 from splitbrain.harness.clusters.kubernetes import maintenance
 from splitbrain.harness.clusters.local import leftovers as local_leftovers
+from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.clusters.ssh import leftovers as ssh_leftovers
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 

@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import healing
 from splitbrain.harness.cli.commands import heal_command as command
 from splitbrain.harness.cli.commands.heal_scope import Scope
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
@@ -13,7 +14,6 @@ from splitbrain.harness.clusters.kubernetes import maintenance
 from splitbrain.harness.clusters.ssh import leftovers as on_hosts
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
-from splitbrain.harness.recording.state import healing
 
 HOSTS = Ssh(hosts=("a",))
 PODS = Attach(namespace="shop")

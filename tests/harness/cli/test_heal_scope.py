@@ -8,15 +8,15 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from splitbrain.harness.apps.recording.state import healing, journal
 from splitbrain.harness.cli.commands import heal_command, heal_scope
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.attached import records
-from splitbrain.harness.clusters.docker import leftovers
-from splitbrain.harness.clusters.docker.project_runs import ProjectRuns
+from splitbrain.harness.clusters.docker.cleanup import leftovers
+from splitbrain.harness.clusters.docker.cleanup.project_runs import ProjectRuns
 from splitbrain.harness.clusters.kubernetes import maintenance
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import RUN_LABEL
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.recording.state import healing, journal
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import create_run_folder

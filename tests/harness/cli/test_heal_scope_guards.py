@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.cli.commands import heal_scope
 from splitbrain.harness.cli.commands.heal_scope import Scope, read_manifests, select_project, select_run, select_scope
-from splitbrain.harness.clusters.docker.project_runs import ProjectRuns
+from splitbrain.harness.clusters.docker.cleanup.project_runs import ProjectRuns
 from splitbrain.harness.clusters.kubernetes.record import RECORDS_FOLDER
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.store.kinds import SWEEP_PREFIX

@@ -9,8 +9,8 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import HistoryError, UsageError
+from splitbrain.harness.core.settings.durations import parse_seconds
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.run.planning.default_load import accepts_loss
 from splitbrain.harness.run.planning.setup import set_up

@@ -9,9 +9,9 @@ import typer
 from splitbrain.harness.cli.app import app, main
 from splitbrain.harness.cli.options import parse_key_values
 from splitbrain.harness.cli.plan_options import plan_from_options
-from splitbrain.harness.core.env_options import resolve_secrets
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option, read_options
+from splitbrain.harness.core.settings.env_options import resolve_secrets
+from splitbrain.harness.core.settings.options import Option, read_options
 from splitbrain.harness.store.plan import Plan, locate_files, plan_from_mapping, read_plan, write_plan
 from splitbrain.harness.store.runs import create_run_folder, find_stored_run
 

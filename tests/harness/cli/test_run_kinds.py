@@ -18,8 +18,8 @@ from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands import repeat_command
 from splitbrain.harness.cli.stored_verdict import read_results
+from splitbrain.harness.core.decisions.sweep import Case, Sweep
 from splitbrain.harness.core.events.exits import UnexpectedExit
-from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.experiments.single_run import RunEnd
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.progress.live import LiveView

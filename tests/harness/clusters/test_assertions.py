@@ -8,17 +8,17 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.assertions import Assertions
-from splitbrain.harness.clusters.docker.created import make_tar
-from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, find_output_path, identify_file, is_hidden
-from splitbrain.harness.clusters.sdk_variable import direct_assertions
+from splitbrain.harness.clusters.docker.nodes.created import make_tar
+from splitbrain.harness.clusters.docker.nodes.sdk_output import AttachedOutput, find_output_path, identify_file, is_hidden
+from splitbrain.harness.clusters.install.sdk_variable import direct_assertions
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.protocols.cluster import SdkOutput
 from splitbrain.harness.core.util.sdk_output import CHUNK_BYTES, MAX_OPEN_FILES, VARIABLE, OutputFolder
-from splitbrain.harness.experiments.crash_sweep import explain_failed_assertions
 from splitbrain.harness.run.watchers.assertion_reader import AssertionReader
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE, list_satisfied_assertions, list_unexercised_assertions, read_assertions
 from splitbrain.harness.store.crashes import SweepLog
 from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.sweeps.runs import explain_failed_assertions
 from tests.harness.failed_sweep import decide_verdict
 
 VERSION = b'{"antithesis_sdk": {"protocol_version": "1.1.0"}}\n'

@@ -6,18 +6,18 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from splitbrain.harness.cli.replay import Replay
-from splitbrain.harness.clusters.docker.copies.recreation import CopyContainers
-from splitbrain.harness.clusters.docker.copies.successors import Successor
-from splitbrain.harness.clusters.docker.engine import RUN
-from splitbrain.harness.clusters.docker.exit_reports import ExitReports
-from splitbrain.harness.clusters.docker.roster import Storage, classify_change
+from splitbrain.harness.clusters.docker.attached.roster import Storage, classify_change
+from splitbrain.harness.clusters.docker.copies.faults.recreation import CopyContainers
+from splitbrain.harness.clusters.docker.copies.start.successors import Successor
+from splitbrain.harness.clusters.docker.engine.engine import RUN
+from splitbrain.harness.clusters.docker.nodes.exit_reports import ExitReports
 from splitbrain.harness.core.errors import Unsupported, UsageError
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Container, Launch
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.shared.container_change import ContainerChange
 from splitbrain.targets.etcd.container_members import ContainerMembers, change_setting

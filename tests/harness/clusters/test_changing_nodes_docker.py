@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import tomli_w
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from testkit.harness.copies import (
     COMPOSE_VERSIONS,
     REDIS,

@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.clients.holding_relay import HoldingRelay
 from splitbrain.harness.clusters.clients.redirect import redirect_address, set_client_site
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_clusters import until
 

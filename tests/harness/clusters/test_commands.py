@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.install.commands import run_cancellable, run_local_command
 from splitbrain.harness.report.panels.commands import condense_commands, format_command_output, summarize_commands
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
@@ -17,7 +17,7 @@ from splitbrain.nemeses.agent.processes.process import identify_process
 from tests.harness.runs import splitbrain, wait_until_false
 
 HARNESS = """import os, threading
-from splitbrain.harness.clusters.commands import run_local_command
+from splitbrain.harness.clusters.install.commands import run_local_command
 run_local_command(["sh", "-c", "sleep 60 & echo $! >$PLACE.new; mv $PLACE.new $PLACE; wait"], {}, 60, threading.Event())"""
 
 

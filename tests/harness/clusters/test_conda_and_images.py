@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker import images
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.recipes import local_programs, recipe_hash
-from splitbrain.harness.core import readiness
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.install.recipes import local_programs, recipe_hash
+from splitbrain.harness.core.decisions import readiness
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.target import Target

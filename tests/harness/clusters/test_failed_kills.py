@@ -10,9 +10,9 @@ import pytest
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.clusters.backends.agent import AgentBackend
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
-from splitbrain.harness.clusters.docker.watch import EventWatcher
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.nodes.watch import EventWatcher
 from splitbrain.harness.clusters.ssh import supervisor
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.exits import StartFailed
@@ -21,8 +21,8 @@ from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.crashes import runner
 from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.sweeps.crashes import runner
 from splitbrain.nemeses.kill import Kill
 
 

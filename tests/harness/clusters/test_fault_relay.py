@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.clusters.fault_relay import CHUNK, MAX_QUEUED_CHUNKS, FaultRelay
+from splitbrain.harness.clusters.relays.fault_relay import CHUNK, MAX_QUEUED_CHUNKS, FaultRelay
 from splitbrain.targets.program.lossy_relay import LossyRelay
 
 REQUESTS, ANSWERS = ("a", "b"), ("b", "a")

@@ -12,12 +12,12 @@ from unittest.mock import MagicMock, call
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.callers import RUN_ENV_VAR
-from splitbrain.harness.clusters.docker import leftover_data
-from splitbrain.harness.clusters.docker import leftovers as on_docker
-from splitbrain.harness.clusters.docker.engine import RUN
+from splitbrain.harness.clusters.docker.cleanup import leftover_data
+from splitbrain.harness.clusters.docker.cleanup import leftovers as on_docker
+from splitbrain.harness.clusters.docker.engine.engine import RUN
 from splitbrain.harness.clusters.kubernetes.faults import leftovers as on_kubernetes
 from splitbrain.harness.clusters.local import leftovers as on_this_machine
+from splitbrain.harness.clusters.relays.callers import RUN_ENV_VAR
 from splitbrain.harness.clusters.ssh import leftovers as on_hosts
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed

@@ -11,10 +11,10 @@ from unittest.mock import AsyncMock, MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker import leftover_data
-from splitbrain.harness.clusters.docker import leftovers as on_docker
-from splitbrain.harness.clusters.docker.engine import ROLE, RUN
-from splitbrain.harness.clusters.docker.images import AGENT
+from splitbrain.harness.clusters.docker.cleanup import leftover_data
+from splitbrain.harness.clusters.docker.cleanup import leftovers as on_docker
+from splitbrain.harness.clusters.docker.engine.engine import ROLE, RUN
+from splitbrain.harness.clusters.docker.engine.images import AGENT
 from splitbrain.harness.clusters.kubernetes.faults import leftovers as on_kubernetes
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import CONTAINER, NAMESPACE_LABEL, RUN_LABEL, START_TIMEOUT_S
 from splitbrain.harness.clusters.kubernetes.kubectl import KubectlError

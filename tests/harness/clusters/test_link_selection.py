@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
-from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
+from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import HostDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults

@@ -5,12 +5,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters import logins
-from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances
+from splitbrain.harness.clusters.survey import logins
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options, detect_instances
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import AccessError, SetupError
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.experiments.single_run import HistoryRun
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 

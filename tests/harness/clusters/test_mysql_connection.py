@@ -6,8 +6,8 @@ from unittest.mock import MagicMock
 import pymysql
 import pytest
 
-from splitbrain.harness.scenarios import queries
-from splitbrain.harness.scenarios.mysql_connection import MysqlConnection
+from splitbrain.harness.apps.scenarios import queries
+from splitbrain.harness.apps.scenarios.mysql_connection import MysqlConnection
 from testkit import servers
 from testkit.sql_changes import build_server
 

@@ -7,7 +7,7 @@ import shutil
 import pymysql
 import pytest
 
-from splitbrain.harness.scenarios.mysql_tls import find_client_setting, withhold_tls
+from splitbrain.harness.apps.scenarios.mysql_tls import find_client_setting, withhold_tls
 from splitbrain.nemeses.intercept.connection import Connection
 from splitbrain.nemeses.intercept.mysql_tls import MysqlLogin, TlsOffers
 from splitbrain.nemeses.intercept.traffic import Traffic

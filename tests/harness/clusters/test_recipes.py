@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters import recipes
-from splitbrain.harness.clusters.recipes import cache_root, local_programs, python_packages, recipe_hash, wheel_programs
+from splitbrain.harness.clusters.install import recipes
+from splitbrain.harness.clusters.install.recipes import cache_root, local_programs, python_packages, recipe_hash, wheel_programs
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
 
@@ -138,7 +138,7 @@ def test_without_dpkg_the_version_comes_from_the_program(tmp_path, monkeypatch):
     program.write_text("#!/bin/sh\necho db Version: 3.4.23\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(program.parent))
-    monkeypatch.setattr("splitbrain.harness.clusters.recipes.EXTRA_PATH", ())
+    monkeypatch.setattr("splitbrain.harness.clusters.install.recipes.EXTRA_PATH", ())
     assert local_programs(Recipe(apt=("db=3.4.23*",), binaries=("db",)), offline=True, say=print) == {"db": program}
     for version in ("3.4.2", "3.4.23.1", "4.23"):
         with pytest.raises(SetupError):

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters import callers
 from splitbrain.harness.clusters.local.links import RelayLinks
-from splitbrain.harness.clusters.service_process import node_processes
+from splitbrain.harness.clusters.local.service_process import node_processes
+from splitbrain.harness.clusters.relays import callers
 from splitbrain.harness.core.errors import SetupError
 from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from splitbrain.harness.clusters.local.cluster import _agent_program
-from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns, node_processes
+from splitbrain.harness.clusters.local.service_process import ServiceProcess, enter_netns, node_processes
 
 pytestmark = pytest.mark.cluster
 

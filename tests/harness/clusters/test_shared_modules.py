@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.clusters.install.scripts import pack_script
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import pack_programs
-from splitbrain.harness.clusters.scripts import pack_script
 from splitbrain.harness.core.util import json_lines, procfs
 from splitbrain.harness.core.util.json_lines import LineReader, run_command
 from splitbrain.nemeses.agent.processes.trial_child import call_in_child
@@ -110,11 +110,11 @@ def test_processes_and_sockets_are_read_whatever_a_program_is_called(tmp_path):
     assert procfs.read_stat(child.pid) is None and not list(procfs.read_sockets(["tcp"], child.pid))
 
 
-@pytest.mark.parametrize("script", ["ssh/supervisor.py", "ssh/sweep.py", "docker/forward.py"])
+@pytest.mark.parametrize("script", ["ssh/supervisor.py", "ssh/sweep.py", "docker/network/forward.py"])
 def test_packed_script_runs_without_splitbrain(script):
     ast.parse((CLUSTERS / script).read_text(), feature_version=(3, 9))
     done = subprocess.run([*BARE_PYTHON, "-"], input=pack_script(CLUSTERS / script), capture_output=True)
-    if script == "docker/forward.py":  # it has no arguments, and serves until its input ends
+    if script == "docker/network/forward.py":  # it has no arguments, and serves until its input ends
         assert (done.returncode, done.stderr) == (0, b"")
     else:
         assert done.stderr.endswith(b"IndexError: list index out of range\n")  # it got as far as reading its arguments

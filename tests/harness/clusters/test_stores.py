@@ -3,9 +3,9 @@
 import pytest
 
 from splitbrain import Container
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.known_tools import is_operators_tool
-from splitbrain.harness.clusters.stores import StoreFinder
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.known_tools import is_operators_tool
+from splitbrain.harness.clusters.survey.stores import StoreFinder
 from splitbrain.harness.core.protocols.copies import Copy
 
 POSTGRES_DATA, ANONYMOUS = "/var/lib/postgresql/data", "0f" * 32

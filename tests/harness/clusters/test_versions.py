@@ -2,8 +2,8 @@
 
 import pytest
 
+from splitbrain.harness.clusters.install.node_versions import version_mechanisms
 from splitbrain.harness.clusters.local.cluster import LocalCluster
-from splitbrain.harness.clusters.node_versions import version_mechanisms
 from splitbrain.harness.clusters.ssh.bundles import Bundles
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.recipe import Recipe, Service, Wheel

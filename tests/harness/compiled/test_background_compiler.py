@@ -17,7 +17,7 @@ from splitbrain.harness.check.jobs import background_compiler
 from splitbrain.harness.check.jobs.background_compiler import LOCK_FILE, _lower_priority
 from splitbrain.harness.compiled import cache, policy
 from splitbrain.harness.compiled.signatures import read_signatures
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import live_runs
 from splitbrain.harness.core.util.live_runs import is_any_run_live, mark_run_as_live
 from splitbrain.harness.experiments import batch

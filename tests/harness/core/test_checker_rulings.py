@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.core.rulings import ALL, Doubt, Finding, Scope, Waiver, assign_part, decide
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdicts.rulings import ALL, Doubt, Finding, Scope, Waiver, assign_part, decide
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.rulings import format_rulings
 from splitbrain.harness.store.results import combine_verdicts

@@ -7,8 +7,8 @@ from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.core.failures import find_failure
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.advice import advise_on_violation
 from splitbrain.harness.report.text import format_run_verdict
 from splitbrain.harness.store.plan import Plan

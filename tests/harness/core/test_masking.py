@@ -11,14 +11,14 @@ from urllib.parse import quote, quote_plus
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.clusters.detection import adopt_instance_options
-from splitbrain.harness.core import masking
+from splitbrain.harness.clusters.survey.detection import adopt_instance_options
 from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.core.events.codec import get_fields
 from splitbrain.harness.core.events.run import PhaseBegan
-from splitbrain.harness.core.masking import mask, mask_option, register_secrets
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.containers import Instance
+from splitbrain.harness.core.secrets import masking
+from splitbrain.harness.core.secrets.masking import mask, mask_option, register_secrets
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.files import mask_files, write_schedule
 from splitbrain.harness.store.journal import Journal

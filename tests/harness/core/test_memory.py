@@ -12,7 +12,7 @@ from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.util import memory
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 TOP = Path(__file__).resolve().parents[3]
 GB = 1 << 30

@@ -9,12 +9,12 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from splitbrain.harness.core import masking
-from splitbrain.harness.core.masking import mask_data, mask_output, mask_value, register_secrets
-from splitbrain.harness.core.private_values import list_tokens
-from splitbrain.harness.core.secret_search import Settings, register_settings
-from splitbrain.harness.core.util.substring_index import SubstringIndex
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.secrets import masking
+from splitbrain.harness.core.secrets.masking import mask_data, mask_output, mask_value, register_secrets
+from splitbrain.harness.core.secrets.private_values import list_tokens
+from splitbrain.harness.core.secrets.secret_search import Settings, register_settings
+from splitbrain.harness.core.secrets.substring_index import SubstringIndex
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
 
 SECRETS = [
     "PAYMENTS=madeup-Pay-7Hq2Lx9Vt4",

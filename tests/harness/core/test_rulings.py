@@ -6,8 +6,8 @@ from random import Random
 import msgspec
 import pytest
 
-from splitbrain.harness.core.rulings import Doubt, Finding, Ruling, Scope, Waiver, assign_part, decide
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.rulings import Doubt, Finding, Ruling, Scope, Waiver, assign_part, decide
+from splitbrain.harness.core.verdicts.verdict import Reason
 
 RULE_NAMES, CODES, KINDS, PARTS = ("a", "b"), ("x", "y"), ("", "k"), ("", "p")
 SEEDS = range(1500)

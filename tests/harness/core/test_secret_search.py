@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
-from splitbrain.harness.core.masking import has_secret, mask, mask_command, mask_data, mask_output, mask_value, register_secrets
+from splitbrain.harness.clusters.docker.copies.project.passwords import register_file_secrets
 from splitbrain.harness.core.protocols.copies import CopySource
-from splitbrain.harness.core.secret_search import Settings, find_secrets, register_settings
+from splitbrain.harness.core.secrets.masking import has_secret, mask, mask_command, mask_data, mask_output, mask_value, register_secrets
+from splitbrain.harness.core.secrets.secret_search import Settings, find_secrets, register_settings
 from splitbrain.harness.store.files import mask_files
 
 SOURCE = CopySource(("/shop/compose.yaml",))

@@ -3,9 +3,9 @@
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.core.decisions.target_loading import REMOVED_MEMBERS
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import get_limitations
-from splitbrain.harness.core.target_loading import REMOVED_MEMBERS
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 

@@ -21,7 +21,7 @@ from splitbrain.harness.core.events.projects import Launches
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import PhaseBegan, Warned
 from splitbrain.harness.core.events.subject import Promised
-from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.results import Results
 

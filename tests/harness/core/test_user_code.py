@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan, write_plan
 

@@ -7,7 +7,7 @@ import pytest
 import tomli_w
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.experiments.search.composition import compose_schedule, discover_moves
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.credit import Step, TraitScores, credit_steps

@@ -5,7 +5,7 @@ import math
 
 import pytest
 
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.experiments.fix_check import Series, Symptom, append_series, decide_fixed, find_baseline, read_series
 from splitbrain.harness.experiments.repeats import Rate, bound_unseen_rate, compute_chance_of_luck, count_needed_clean_runs
 from splitbrain.harness.store.results import Results

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, keep, read_measurements
 from splitbrain.harness.store.events import read_events

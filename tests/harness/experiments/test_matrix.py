@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.experiments.batch import merge_plans
 from splitbrain.harness.experiments.broken import replace_line
 from splitbrain.harness.experiments.fairness import InjectedFault, describe_fault_difference

@@ -3,7 +3,7 @@
 import json
 
 from splitbrain.harness.check.timeline.intervals import fault_intervals
-from splitbrain.harness.core.verdict import Episode, Example, Happened
+from splitbrain.harness.core.verdicts.verdict import Episode, Example, Happened
 from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase
 from splitbrain.harness.experiments.relative_cases import list_relative_cases, read_source

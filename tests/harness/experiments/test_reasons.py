@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import read_services
-from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.util.node_labels import name_services
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdicts.fixes import Fix
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.crashes import NOT_INJECTED, SweepLog
 from splitbrain.harness.store.results import Results, combine_verdicts

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from splitbrain.harness.core.verdict import Episode, Example, Happened
+from splitbrain.harness.core.verdicts.verdict import Episode, Example, Happened
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, list_case_faults
 from splitbrain.harness.experiments.relative_cases import SOURCE_FILE, list_relative_cases, read_source, read_written_case

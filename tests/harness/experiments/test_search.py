@@ -10,7 +10,7 @@ import tomli_w
 
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.result_rows import add_row

@@ -11,11 +11,11 @@ import tomli_w
 
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.decisions.hazards import assume_data
 from splitbrain.harness.core.errors import EXIT_USAGE, UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
 from splitbrain.harness.core.events.run import PhaseBegan
-from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.search import election_lines, loop, shrinking

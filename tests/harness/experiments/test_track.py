@@ -10,7 +10,7 @@ from splitbrain.harness.check.known.key_facts import locate_anomaly
 from splitbrain.harness.cli.commands import track_command
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.result_rows import add_row
 from splitbrain.harness.experiments.track import build_track_result, describe_missed_fact, read_track_results

@@ -17,7 +17,7 @@ from splitbrain.harness.cli.commands import (
 from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.experiments import matrix_results, single_run, spec_replay, specs, track
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.matrix_table import format_matrix_conditions
@@ -317,7 +317,7 @@ def test_scenario_run_without_a_verdict_exits_with_2(tmp_path, monkeypatch, caps
         log.scenarios = [ScenarioRecord("order", ["buy"], {}, 1.0)]
         log.trials = [TrialRecord(number, "order", f"order.{number}", ["buy"]) for number in (1, 2)]
 
-    monkeypatch.setattr("splitbrain.harness.scenarios.runs.ScenarioRun._run_campaign", run_campaign)
+    monkeypatch.setattr("splitbrain.harness.apps.scenarios.runs.ScenarioRun._run_campaign", run_campaign)
     monkeypatch.setattr(run_command, "find_suite", lambda *_: SimpleNamespace(source=""))
     assert main(["run", "shop.toml", "--compose", "shop", "--yes-outside", "--no-html", "--json", "--store", str(tmp_path)]) == 2
     assert "2 of 2 trials had no verdict: it never reached its deadline" in json.loads(capsys.readouterr().out)["notes"]

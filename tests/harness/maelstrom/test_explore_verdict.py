@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.check.witnesses.verify import REJECTED
 from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.maelstrom.explore import check
 from splitbrain.harness.maelstrom.explore.simulation import Execution
 from splitbrain.harness.store.plan import Plan

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.message import BadLine, parse_head, parse_message
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.maelstrom.links import LinkQuality, MessageLinks
 from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWinsKv, LinearizableKv, SequentialKv, TimestampOracle
 from splitbrain.harness.report.message_diagram import draw_anomaly_messages

@@ -16,7 +16,7 @@ from xml.etree import ElementTree
 import psycopg
 import pytest
 
-from splitbrain.harness.recording.state import journal
+from splitbrain.harness.apps.recording.state import journal
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import describe_state, list_containers, run_docker
 from testkit.programs import needs_programs
@@ -34,7 +34,7 @@ pytestmark = [
 ]
 LOST_UPDATE = "race: wallets (balance changed less) in POST /deposit"
 DIE = """import os
-from splitbrain.harness.recording.state import files_tree, postgres
+from splitbrain.harness.apps.recording.state import files_tree, postgres
 command = os.getpid()
 def die(*_):
     os.kill(command, 9)
@@ -69,7 +69,7 @@ def shop(running, tmp_path, monkeypatch):
 
 
 def assert_refused(project, problem, *options):
-    prelude = "from splitbrain.harness.recording.state import sql; sql.OUTSIDER_WAIT_S = 0.1"
+    prelude = "from splitbrain.harness.apps.recording.state import sql; sql.OUTSIDER_WAIT_S = 0.1"
     code, output = run_command(*project.run, "--yes", *options, "--", "touch", "started", prelude=prelude)
     assert code == 254 and problem in output and "hint: " in output and not Path("started").exists()
 
@@ -194,7 +194,7 @@ def test_the_fixture_passes_with_an_accepted_finding(shop):
 def test_ctrl_c_while_a_container_is_crashed_puts_the_data_back(shop):
     faults = "missing-effect: wallets (crash at web) in POST /deposit"
     prelude = """import asyncio, os
-from splitbrain.harness.scenarios.containers import ContainerApplication
+from splitbrain.harness.apps.scenarios.containers import ContainerApplication
 crash = ContainerApplication.crash
 async def interrupt(application, name):
     evidence = await crash(application, name)

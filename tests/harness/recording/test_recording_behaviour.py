@@ -10,12 +10,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.check.scenarios.judge import SEEN
-from splitbrain.harness.check.scenarios.rules import RULES
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.check.scenarios.weights import GROUNDS
-from splitbrain.harness.recording import probing
-from splitbrain.harness.recording.accepted import load_accepted
+from splitbrain.harness.apps.recording import probing
+from splitbrain.harness.apps.recording.accepted import load_accepted
+from splitbrain.harness.apps.verdict.judge import SEEN
+from splitbrain.harness.apps.verdict.rules import RULES
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.apps.verdict.weights import GROUNDS
 from splitbrain.harness.report.kinds import make_report
 from tests.harness.simulated_recording import list_names
 from tests.harness.sql_application import SqlApplication

@@ -11,9 +11,9 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
+from splitbrain.harness.apps.report.facts import sanitize_command
 from splitbrain.harness.report.junit import write_junit
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.report.scenarios.facts import sanitize_command
 from tests.harness.simulated_recording import LOST_UPDATE, RecordedApplication, count_rows, list_names, pay_carelessly
 from tests.harness.verdict_cases import assert_brief
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.check.scenarios.blame import choose_stale_read
-from splitbrain.harness.check.scenarios.judge import Judge
+from splitbrain.harness.apps.scenarios.stale_reads import mark_stale_reads
+from splitbrain.harness.apps.verdict.blame import choose_stale_read
+from splitbrain.harness.apps.verdict.judge import Judge
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.scenarios.stale_reads import mark_stale_reads
 from splitbrain.harness.store.trials import Injection, Message, Point, Request, Shown, Staleness, TrialRecord
 from tests.harness.simulated_recording import RecordedApplication, count_rows, pay_carelessly
 

@@ -9,10 +9,10 @@ import sys
 
 import pytest
 
+from splitbrain.harness.apps.recording.command import check_command, run_command
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.recording.command import check_command, run_command
 
-PRELUDE = "import asyncio, os, sys; from splitbrain.harness.recording.command import *; "
+PRELUDE = "import asyncio, os, sys; from splitbrain.harness.apps.recording.command import *; "
 
 
 @pytest.mark.parametrize(

@@ -4,9 +4,9 @@ import struct
 
 import pytest
 
-from splitbrain.harness.recording.conflicts import MAX_MATCHED_ROWS, WrittenRow, find_sightings
-from splitbrain.harness.scenarios.messages import append_message
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.recording.conflicts import MAX_MATCHED_ROWS, WrittenRow, find_sightings
+from splitbrain.harness.apps.scenarios.messages import append_message
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
 from splitbrain.nemeses.intercept.protocols.framing import Text
 from splitbrain.nemeses.intercept.protocols.mysql_values import read_values
 from splitbrain.nemeses.intercept.protocols.redis_commands import describe_command

@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from splitbrain.harness.core.masking import clear_secrets
+from splitbrain.harness.apps.recording import watching
+from splitbrain.harness.apps.recording.recorder import record
+from splitbrain.harness.apps.recording.sending import describe_answer, send_again
+from splitbrain.harness.apps.recording.state.project import ProjectState
+from splitbrain.harness.apps.scenarios.attaching import open_application
+from splitbrain.harness.apps.scenarios.tracker import ChangeTracker
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.recording import watching
-from splitbrain.harness.recording.recorder import record
-from splitbrain.harness.recording.sending import describe_answer, send_again
-from splitbrain.harness.recording.state.project import ProjectState
-from splitbrain.harness.scenarios.attaching import open_application
-from splitbrain.harness.scenarios.tracker import ChangeTracker
+from splitbrain.harness.core.secrets.masking import clear_secrets
 from splitbrain.harness.store.trials import TrialLog
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, describe_state, list_containers, run_docker, start_project

@@ -6,12 +6,12 @@ from unittest.mock import MagicMock, create_autospec
 
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.recording.state import halting, healing, project
+from splitbrain.harness.apps.recording.state.restorable import RestoreError, Site
+from splitbrain.harness.apps.scenarios.containers import ContainerApplication
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.core.errors import LostError
-from splitbrain.harness.recording.state import halting, healing, project
-from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.scenarios.containers import ContainerApplication
 from tests.harness.simulated_recording import RecordedApplication, pay_carelessly
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.recording.state import journal
+from splitbrain.harness.apps.recording.state import journal
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import list_containers, run_docker
 from testkit.programs import needs_programs

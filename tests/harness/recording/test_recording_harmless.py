@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.scenarios.stores.changes import RowChange
-from splitbrain.harness.scenarios.tracker import Ledger, list_new_ids
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange
+from splitbrain.harness.apps.scenarios.tracker import Ledger, list_new_ids
 from tests.harness.simulated_recording import LOST_UPDATE, RecordedApplication, count_rows, list_names, pay_carelessly
 
 

@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from splitbrain.harness.recording import replaying
-from splitbrain.harness.recording.late_work import has_all_writes, is_driven_by_jobs
-from splitbrain.harness.recording.recorded import RecordedRequest
+from splitbrain.harness.apps.recording import replaying
+from splitbrain.harness.apps.recording.late_work import has_all_writes, is_driven_by_jobs
+from splitbrain.harness.apps.recording.recorded import RecordedRequest
 from splitbrain.harness.store.trials import Message, Point
 from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names
 

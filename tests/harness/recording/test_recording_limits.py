@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from splitbrain.harness.recording.limits import HEADING, describe_limits
-from splitbrain.harness.scenarios.stores.discovery import Opened, open_stores
+from splitbrain.harness.apps.recording.limits import HEADING, describe_limits
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened, open_stores
 from testkit import servers, url_servers
 from tests.harness.loopback_containers import LoopbackApplication, build_container
 

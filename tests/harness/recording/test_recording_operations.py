@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 import pytest
 
-from splitbrain.harness.recording.operations import read_operation
-from splitbrain.harness.recording.recorded import RecordedRequest
-from splitbrain.harness.recording.sending import build_answer
+from splitbrain.harness.apps.recording.operations import read_operation
+from splitbrain.harness.apps.recording.recorded import RecordedRequest
+from splitbrain.harness.apps.recording.sending import build_answer
 
 PAY = {"query": "mutation { pay }"}
 CALL = {"jsonrpc": "2.0", "method": "pay", "id": 1}

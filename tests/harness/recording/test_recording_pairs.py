@@ -5,8 +5,8 @@ import uuid
 
 import pytest
 
-from splitbrain.harness.check.scenarios.scope import Stage
-from splitbrain.harness.recording.choosing import MAX_ALIKE, Link, list_pairs
+from splitbrain.harness.apps.recording.choosing import MAX_ALIKE, Link, list_pairs
+from splitbrain.harness.apps.verdict.scope import Stage
 from tests.harness.recorded_footprints import book, record
 from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names
 from tests.harness.sql_application import SqlApplication

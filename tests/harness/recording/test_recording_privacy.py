@@ -6,13 +6,13 @@ import itertools
 import msgspec
 import pytest
 
-from splitbrain.harness.check.scenarios.facts import Place
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.recording.recorded import RecordedRequest
-from splitbrain.harness.recording.request_data import note_request
-from splitbrain.harness.scenarios.origins import NameMasker, Origin
-from splitbrain.harness.scenarios.stored_log import mask_log
-from splitbrain.harness.scenarios.stores.changes import Table
+from splitbrain.harness.apps.recording.recorded import RecordedRequest
+from splitbrain.harness.apps.recording.request_data import note_request
+from splitbrain.harness.apps.scenarios.origins import NameMasker, Origin
+from splitbrain.harness.apps.scenarios.stored_log import mask_log
+from splitbrain.harness.apps.scenarios.stores.changes import Table
+from splitbrain.harness.apps.verdict.facts import Place
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.nemeses.intercept.traffic import Traffic
 from tests.harness.simulated_recording import RecordedApplication, list_names, pay_carelessly
 from tests.nemeses.protocol_cases import CASES, replay_all

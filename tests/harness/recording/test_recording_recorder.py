@@ -8,12 +8,12 @@ import h2.connection
 import h2.events
 import pytest
 
+from splitbrain.harness.apps.recording import recorder, watching
+from splitbrain.harness.apps.recording.sending import describe_answer, send_again
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios.tracker import ChangeTracker
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import clear_secrets, mask
-from splitbrain.harness.recording import recorder, watching
-from splitbrain.harness.recording.sending import describe_answer, send_again
-from splitbrain.harness.scenarios.stores.discovery import Opened
-from splitbrain.harness.scenarios.tracker import ChangeTracker
+from splitbrain.harness.core.secrets.masking import clear_secrets, mask
 from splitbrain.harness.store.trials import TrialLog
 from splitbrain.nemeses.intercept.entrance import turns
 from splitbrain.nemeses.intercept.entrance.visits import Visit

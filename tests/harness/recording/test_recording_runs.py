@@ -14,19 +14,19 @@ import msgspec
 import pytest
 
 import splitbrain
+from splitbrain.harness.apps.recording import on_copy, runs
+from splitbrain.harness.apps.recording.recorded import Recording
+from splitbrain.harness.apps.recording.state.last_restore import Ending, restore_parts
+from splitbrain.harness.apps.scenarios import runs as scenario_runs
+from splitbrain.harness.apps.scenarios.observer import call_in_thread
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
 from splitbrain.harness.cli.commands import recording_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.clusters.docker.copies.networks import Namesake
-from splitbrain.harness.clusters.docker.copies.original import OriginalSurvey
+from splitbrain.harness.clusters.docker.copies.isolation.networks import Namesake
+from splitbrain.harness.clusters.docker.copies.isolation.original import OriginalSurvey
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
-from splitbrain.harness.recording import on_copy, runs
-from splitbrain.harness.recording.recorded import Recording
-from splitbrain.harness.recording.state.last_restore import Ending, restore_parts
 from splitbrain.harness.run.preparation.real_effects import Original
-from splitbrain.harness.scenarios import runs as scenario_runs
-from splitbrain.harness.scenarios.observer import call_in_thread
-from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.testing import calls
 
 RUNNING = ("--compose", "shop", "--yes-outside")

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check.scenarios.scope import Stage
-from splitbrain.harness.recording import choosing
+from splitbrain.harness.apps.recording import choosing
+from splitbrain.harness.apps.report.facts import sanitize_command
+from splitbrain.harness.apps.verdict.scope import Stage
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.report.scenarios.facts import sanitize_command
 from tests.harness.simulated_recording import LOST_UPDATE, RecordedApplication, count_rows, list_names, pay_carelessly
 
 

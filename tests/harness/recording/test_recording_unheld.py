@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check.scenarios.effects import RACE
-from splitbrain.harness.recording import unheld
-from splitbrain.harness.recording.replaying import ReplayRunner
+from splitbrain.harness.apps.recording import unheld
+from splitbrain.harness.apps.recording.replaying import ReplayRunner
+from splitbrain.harness.apps.verdict.effects import RACE
 from splitbrain.harness.store.trials import AT_ONCE, Message, Point
 
 PLAN = SimpleNamespace(faults=[("race", Message(Point("api", "SQLite", AT_ONCE), 0.0))])

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.recording.recorded import RecordedRequest
-from splitbrain.harness.recording.watching import EffectWatcher
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.discovery import Opened
-from splitbrain.harness.scenarios.tracker import ChangeTracker
+from splitbrain.harness.apps.recording.recorded import RecordedRequest
+from splitbrain.harness.apps.recording.watching import EffectWatcher
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios.tracker import ChangeTracker
 from splitbrain.harness.store.trials import TrialLog
 
 ADDED, REMOVED = RowChange("t", ("ann",), None, {"name": "ann"}), RowChange("t", ("ann",), {"name": "ann"}, None)

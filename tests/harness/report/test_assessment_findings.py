@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.check.remedies.repairs import list_repairs
-from splitbrain.harness.core.fixes import Fix, Override
-from splitbrain.harness.core.verdict import Primaries, Staleness
+from splitbrain.harness.core.verdicts.fixes import Fix, Override
+from splitbrain.harness.core.verdicts.verdict import Primaries, Staleness
 from splitbrain.harness.report.assessment.findings import (
     CLIENT_FIX_LABEL,
     COST_LABEL,

@@ -12,11 +12,11 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.cli.commands.heal_scope import select_run
 from splitbrain.harness.cli.stored_verdict import choose_history_run
-from splitbrain.harness.clusters.docker.copies.events import emit_origin
-from splitbrain.harness.core.fix_steps import Step
-from splitbrain.harness.core.fixes import Fix, Override
+from splitbrain.harness.clusters.docker.attached.origin import emit_origin
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import Primaries, Reason, Staleness
+from splitbrain.harness.core.verdicts.fix_steps import Step
+from splitbrain.harness.core.verdicts.fixes import Fix, Override
+from splitbrain.harness.core.verdicts.verdict import Primaries, Reason, Staleness
 from splitbrain.harness.report.assessment.findings import PROJECT_FIX_LABEL, WHY_LABEL
 from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.harness.report.assessment.rows import BY_HAND, STAYS_DOWN, UNTIL_BACK, format_progress

@@ -6,15 +6,15 @@ from xml.etree import ElementTree
 
 import pytest
 
-from splitbrain.harness.check.crash_sweep import convert_sweep
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.check.timeline.intervals import FaultInterval, list_fault_labels
+from splitbrain.harness.core.decisions.sweep import Coverage
 from splitbrain.harness.core.protocols.impact import Impact
-from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.report import brief
 from splitbrain.harness.report.junit import write_junit
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.crashes import Crash, Failure, Finding, SweepResult
+from splitbrain.harness.sweeps.verdict import convert_sweep
 from testkit.harness.trial_logs import OVERSOLD, make_buggy_log
 
 FULL = ("example", "\n".join(f"step {number}" for number in range(14)))  # with the headline, it leaves one line

@@ -9,11 +9,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.core.decisions.sweep import Missed
 from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
 from splitbrain.harness.core.events.run import PhaseBegan
-from splitbrain.harness.core.sweep import Missed
-from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason
 from splitbrain.harness.report import summary
 from splitbrain.harness.report.brief import OPTIONAL, count_rows, format_brief
 from splitbrain.harness.report.kinds import make_report

@@ -5,7 +5,7 @@ import json
 import msgspec
 import pytest
 
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import describe_system, format_summary
 from splitbrain.harness.store.results import Results

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.fault_costs import MAX_TABLE_CHARS, describe_longest_outage, format_cost_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.page.costs import build_cost_table

@@ -8,7 +8,7 @@ from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import CopyAttached
 from splitbrain.harness.core.events.subject import Subject
-from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
 

@@ -13,7 +13,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import ExitByOthers, UnexpectedExit
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.report.text import format_markdown_report, format_run_verdict, format_verdict

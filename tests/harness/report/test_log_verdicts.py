@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.advice import advise_on_unknown
 from splitbrain.harness.report.example import describe_example
 from splitbrain.harness.report.expectation import describe_expected

@@ -10,8 +10,8 @@ import pytest
 
 from splitbrain.harness.check.checking import check_case
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
-from splitbrain.harness.core.masking import clear_secrets, register_secrets
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.secrets.masking import clear_secrets, register_secrets
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.merged_log import merging
 from splitbrain.harness.report.merged_log.entries import MAX_TEXT_CHARS, NO_TIME
 from splitbrain.harness.report.merged_log.node_lines import MAX_LINE_BYTES, RunClock, read_node_entries

@@ -4,7 +4,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.verdict import Anomaly, AtEnd
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import build_summary_parts

@@ -10,7 +10,7 @@ from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page.faults import build_fault_table
 from splitbrain.harness.report.page.groups import group_anomalies

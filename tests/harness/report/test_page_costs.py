@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.check.jobs.case import CheckRequest
-from splitbrain.harness.core.fault_costs import FaultCost, Outage
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost, Outage
 from splitbrain.harness.report.page.plots import build_plots
 from splitbrain.harness.report.page.write import render_page
 from splitbrain.harness.report.panel import RunData

@@ -6,7 +6,7 @@ from bokeh.models import ColumnDataSource, CustomJSHover
 
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page import plots
 from splitbrain.harness.report.page.calls import Calls, assign_lanes, choose_described

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.pictures import read_picture_css
 from splitbrain.harness.report.pictures.op_text import format_operation
 from splitbrain.harness.store.results import combine_verdicts

@@ -4,15 +4,15 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.core.verdict import Anomaly, Example, Happened, Verdict
+from splitbrain.harness.apps.report.facts import read_finding
+from splitbrain.harness.apps.report.sequence import build_sequence
+from splitbrain.harness.apps.report.summary import describe_finding, describe_outcome
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Example, Happened, Verdict
 from splitbrain.harness.report.advice import advise_on_violation
 from splitbrain.harness.report.cause import _describe_events
 from splitbrain.harness.report.message_diagram import Call, _select_messages
 from splitbrain.harness.report.page.groups import group_anomalies
-from splitbrain.harness.report.scenarios.facts import read_finding
-from splitbrain.harness.report.scenarios.sequence import build_sequence
-from splitbrain.harness.report.scenarios.summary import describe_finding, describe_outcome
 from splitbrain.harness.report.summary import _describe_coverage, describe_system
 from splitbrain.harness.report.violations import choose_headline_anomaly, rank_violations
 from splitbrain.harness.store.messages import JournalEntry

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.plan import Plan

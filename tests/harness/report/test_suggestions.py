@@ -8,8 +8,8 @@ from splitbrain.harness.check.known.findings import read_findings
 from splitbrain.harness.check.known.known_findings import RunArguments, match_known_finding
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.options import read_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.report.page.cards import arrange_summary
 from splitbrain.harness.report.text import format_run_verdict, list_next_steps
 from splitbrain.harness.run.planning.setup import set_up

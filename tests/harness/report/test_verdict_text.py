@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason
 from splitbrain.harness.report.advice import advise_on_unknown, advise_on_valid_run
 from splitbrain.harness.report.key_names import strip_run_prefix
 from splitbrain.harness.report.summary import build_summary_parts, choose_headline_anomaly, describe_headline, format_summary

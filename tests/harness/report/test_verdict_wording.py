@@ -6,7 +6,7 @@ import os
 import pytest
 
 from splitbrain.harness.check.final_reads.final_state import describe_complete_data, describe_losses
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss, Shrank
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss, Shrank
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.expectation import describe_failure
 from splitbrain.harness.report.summary import build_summary_parts

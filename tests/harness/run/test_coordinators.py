@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.clusters.detection import DetectedSystem
-from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.clusters.survey.detection import DetectedSystem
 from splitbrain.harness.core.protocols.containers import Instance
+from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.run.preparation.coordinators import locate_coordinators
 
 SERVER, HELPER = Instance("store"), Instance("helper", serves=False)

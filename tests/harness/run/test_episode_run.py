@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.settings.durations import AssumedSeconds
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
 from tests.harness.failing_over import FailingOver, run_schedule

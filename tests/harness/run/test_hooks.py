@@ -5,9 +5,9 @@ import threading
 
 import pytest
 
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.recovery.final_wait import wait_until_in_sync
 from splitbrain.harness.store.events import read_events

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from tests.harness.long_runs import IN_DOCKER, LONG_RUNS, get_run_id, run_to_verdict
 from tests.harness.runs import find_marked_pids
 from tests.nemeses.fault_traces import find_leftovers

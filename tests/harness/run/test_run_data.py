@@ -7,14 +7,14 @@ from types import SimpleNamespace
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached import run_data
-from splitbrain.harness.clusters.docker import leftover_data
-from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
+from splitbrain.harness.clusters.docker.cleanup import leftover_data
+from splitbrain.harness.clusters.docker.cleanup.leftover_data import remove_leftover_data
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.redis import Redis

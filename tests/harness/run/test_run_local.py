@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.sandbox import sandbox_unavailable_reason
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 from splitbrain.harness.store.events import read_events
 from tests.harness.runs import (
     SHORT_RUN_ARGS,

@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.harness.check import checking
 from splitbrain.harness.core.errors import EXIT_UNKNOWN
-from splitbrain.harness.core.masking import clear_secrets, register_secrets
-from splitbrain.harness.core.verdict import SCHEMA_VERSION
+from splitbrain.harness.core.secrets.masking import clear_secrets, register_secrets
+from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION
 from splitbrain.harness.experiments.single_run import HistoryRun, complete_run
 from splitbrain.harness.report.kinds import HistoryReport, make_report
 from splitbrain.harness.run.supervise import ProcessExit

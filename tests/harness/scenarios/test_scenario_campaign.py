@@ -7,14 +7,14 @@ import random
 
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.report.facts import read_facts
+from splitbrain.harness.apps.report.outline import outline_scenario_run
+from splitbrain.harness.apps.report.summary import describe_coverage
+from splitbrain.harness.apps.scenarios.scenario import Scenario
+from splitbrain.harness.apps.scenarios.stores.discovery import Unseen
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.report.outline import iter_parts
-from splitbrain.harness.report.scenarios.facts import read_facts
-from splitbrain.harness.report.scenarios.outline import outline_scenario_run
-from splitbrain.harness.report.scenarios.summary import describe_coverage
-from splitbrain.harness.scenarios.scenario import Scenario
-from splitbrain.harness.scenarios.stores.discovery import Unseen
 from tests.harness.simulated_application import SimulatedApplication
 
 
@@ -347,7 +347,7 @@ def test_a_retried_write_to_a_row_of_no_trial_is_found(monkeypatch, is_idempoten
 
 
 def test_a_job_that_runs_again_after_its_last_message_failed_is_found(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.scenarios.campaign.PAIRS_UNTIL_S", 0)
+    monkeypatch.setattr("splitbrain.harness.apps.scenarios.campaign.PAIRS_UNTIL_S", 0)
 
     async def charge(app, wallet):
         try:

@@ -12,12 +12,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.apps.scenarios import runs
+from splitbrain.harness.apps.scenarios.campaign import Settings
+from splitbrain.harness.apps.scenarios.file import load_suite
+from splitbrain.harness.apps.scenarios.origins import NameMasker, Origin
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.run import SweepProgress
-from splitbrain.harness.scenarios import runs
-from splitbrain.harness.scenarios.campaign import Settings
-from splitbrain.harness.scenarios.file import load_suite
-from splitbrain.harness.scenarios.origins import NameMasker, Origin
 from splitbrain.harness.store.kinds import HISTORY_RUN, identify_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.trials import TrialRecord

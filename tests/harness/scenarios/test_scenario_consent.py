@@ -11,8 +11,9 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.cli.commands import run_command, scenario_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.clusters.docker import attach, engine
-from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, WORKING_DIR
+from splitbrain.harness.clusters.docker.attached import attach
+from splitbrain.harness.clusters.docker.engine import engine
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ENV_FILES, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.preparation import real_effects
 

@@ -9,9 +9,9 @@ import uuid
 import msgspec
 import pytest
 
-from splitbrain.harness.scenarios.cells import CellMasker
-from splitbrain.harness.scenarios.sends import SendFilter
-from splitbrain.harness.scenarios.tracker import Ledger
+from splitbrain.harness.apps.scenarios.cells import CellMasker
+from splitbrain.harness.apps.scenarios.sends import SendFilter
+from splitbrain.harness.apps.scenarios.tracker import Ledger
 from splitbrain.harness.store.trials import Change, Message, Point, Request, TrialRecord
 from tests.harness.memory_shop import NOTHING, Shop, pay
 

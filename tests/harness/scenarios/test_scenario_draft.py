@@ -8,11 +8,11 @@ import tomllib
 
 import pytest
 
+from splitbrain.harness.apps.scenarios.file import load_suite
 from splitbrain.harness.cli.diagnostics.scenario_draft import draft_scenarios
-from splitbrain.harness.core.openapi import Document
 from splitbrain.harness.run.preparation.application import Api
-from splitbrain.harness.scenarios.file import load_suite
-from splitbrain.harness.scenarios.templates import fill_json, list_placeholders, parse_step
+from splitbrain.harness.steps.openapi import Document
+from splitbrain.harness.steps.templates import fill_json, list_placeholders, parse_step
 
 
 def ref(name):

@@ -8,16 +8,16 @@ import uuid
 import msgspec
 import pytest
 
-from splitbrain.harness.check.scenarios import roles
-from splitbrain.harness.check.scenarios.judge import Judge
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.report.outline import outline_scenario_run
+from splitbrain.harness.apps.scenarios import tracker
+from splitbrain.harness.apps.scenarios.cells import CellMasker
+from splitbrain.harness.apps.scenarios.sends import SendFilter
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.tracker import Ledger
+from splitbrain.harness.apps.verdict import roles
+from splitbrain.harness.apps.verdict.judge import Judge
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.report.outline import escape_parts, iter_parts
-from splitbrain.harness.report.scenarios.outline import outline_scenario_run
-from splitbrain.harness.scenarios import tracker
-from splitbrain.harness.scenarios.cells import CellMasker
-from splitbrain.harness.scenarios.sends import SendFilter
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.tracker import Ledger
 from splitbrain.harness.store.trials import Change, Message, Point, TrialRecord
 from tests.harness.memory_shop import NOTHING, Shop, pay
 

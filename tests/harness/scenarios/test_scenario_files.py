@@ -5,12 +5,12 @@ import re
 
 import pytest
 
+from splitbrain.harness.apps.scenarios.file import is_scenario_file, load_suite
+from splitbrain.harness.apps.scenarios.rules import evaluate_rule, parse_rule
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.scenarios import templates
-from splitbrain.harness.scenarios.file import is_scenario_file, load_suite
-from splitbrain.harness.scenarios.rules import evaluate_rule, parse_rule
-from splitbrain.harness.scenarios.templates import Service, StepError, parse_step
+from splitbrain.harness.steps import templates
+from splitbrain.harness.steps.templates import Service, StepError, parse_step
 
 GOOD = """service = "nginx:80"
 ready = "GET /health"

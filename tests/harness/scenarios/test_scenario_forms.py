@@ -8,13 +8,13 @@ from urllib.parse import parse_qsl
 
 import pytest
 
+from splitbrain.harness.apps.scenarios import observer as observer_module
+from splitbrain.harness.apps.scenarios.file import load_suite
+from splitbrain.harness.apps.scenarios.observer import Observer, OpenTrial, count_outcomes
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.masking import clear_secrets
-from splitbrain.harness.scenarios import observer as observer_module
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.file import load_suite
-from splitbrain.harness.scenarios.observer import Observer, OpenTrial, count_outcomes
-from splitbrain.harness.scenarios.pages import Page
+from splitbrain.harness.core.secrets.masking import clear_secrets
+from splitbrain.harness.steps.answers import Answer
+from splitbrain.harness.steps.pages import Page
 from splitbrain.harness.store.trials import TrialRecord
 from tests.harness.loopback_application import Server
 

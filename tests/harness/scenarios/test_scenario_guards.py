@@ -5,7 +5,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.store.trials import Recorded, RequestGroup, TableUse
 from tests.harness.memory_shop import NOTHING, Shop, pay
 from tests.harness.simulated_recording import list_names

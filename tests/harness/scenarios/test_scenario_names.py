@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.scenarios.cells import CellMasker, flatten
+from splitbrain.harness.apps.scenarios.cells import CellMasker, flatten
+from splitbrain.harness.apps.verdict.verdict import check_trials
 from splitbrain.harness.store.trials import Change, TableUse
 from tests.harness.memory_shop import Shop, pay
 from tests.harness.simulated_recording import list_names

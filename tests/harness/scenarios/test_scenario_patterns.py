@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.check.scenarios import effects
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.judge import Judge
-from splitbrain.harness.check.scenarios.patterns import recognize_pattern
+from splitbrain.harness.apps.verdict import effects
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.judge import Judge
+from splitbrain.harness.apps.verdict.patterns import recognize_pattern
 from tests.harness.wallet_trials import ORDER, make_log, make_trial, parse_trace
 
 REFUSED_AFTER_COMMIT = "COMMIT had taken effect on db, but the request was refused"

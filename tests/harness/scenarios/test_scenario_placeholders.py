@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.scenarios.answers import Answer
-from splitbrain.harness.scenarios.bodies import build_body
-from splitbrain.harness.scenarios.scenario import Suite
-from splitbrain.harness.scenarios.steps import Session
-from splitbrain.harness.scenarios.templates import StepError, parse_step
+from splitbrain.harness.apps.scenarios.scenario import Suite
+from splitbrain.harness.apps.scenarios.steps import Session
+from splitbrain.harness.steps.answers import Answer
+from splitbrain.harness.steps.bodies import build_body
+from splitbrain.harness.steps.templates import StepError, parse_step
 
 BY_HAND = "send that request by hand"
 

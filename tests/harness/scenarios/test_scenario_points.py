@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.sweep import Case, Sweep
-from splitbrain.harness.scenarios.points import Learned, find_stable_messages, plan_cases
-from splitbrain.harness.scenarios.scenario import Scenario
+from splitbrain.harness.apps.scenarios.points import Learned, find_stable_messages, plan_cases
+from splitbrain.harness.apps.scenarios.scenario import Scenario
+from splitbrain.harness.core.decisions.sweep import Case, Sweep
 from splitbrain.harness.store.trials import Message, Point, Request, TrialRecord
 
 
@@ -98,7 +98,7 @@ def test_dropped_cases_are_counted_and_progress_has_an_estimate():
 
 def test_the_estimate_counts_slow_cases_and_is_a_guess_until_each_fault_was_timed(monkeypatch):
     sweep, said, spent = Sweep(), [], []
-    monkeypatch.setattr("splitbrain.harness.core.sweep.time", SimpleNamespace(monotonic=lambda: sum(spent)))
+    monkeypatch.setattr("splitbrain.harness.core.decisions.sweep.time", SimpleNamespace(monotonic=lambda: sum(spent)))
     cases = [("race", 1), ("race", 1), ("race", 7), ("race", 3), ("crash", 20), ("crash", 20), ("crash", 20)]
     sweep.add(Case(str(number), fault, number, seconds) for number, (fault, seconds) in enumerate(cases))
 

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain import Container
-from splitbrain.harness.scenarios.application import Application
+from splitbrain.harness.apps.scenarios.application import Application
 
 
 @pytest.mark.parametrize(

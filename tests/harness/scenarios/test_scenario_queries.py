@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
+from splitbrain.harness.apps.scenarios import queries
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.install import install_hint
-from splitbrain.harness.scenarios import queries
-from splitbrain.harness.scenarios.templates import StepError, parse_step
+from splitbrain.harness.steps.templates import StepError, parse_step
 from testkit import servers
 from tests.nemeses.conversations import ID, reset_mariadb, reset_postgres
 

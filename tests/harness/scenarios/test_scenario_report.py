@@ -6,17 +6,17 @@ from xml.etree import ElementTree
 
 import pytest
 
-from splitbrain.harness.check.scenarios import patterns
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.core.sweep import Missed
+from splitbrain.harness.apps.report.details import draw_text_diagram
+from splitbrain.harness.apps.report.facts import GUIDE, PATTERNS, sanitize_command
+from splitbrain.harness.apps.report.picture import draw_sequence
+from splitbrain.harness.apps.report.points import build_point_tables
+from splitbrain.harness.apps.report.sequence import MAX_ROWS, build_sequence
+from splitbrain.harness.apps.verdict import patterns
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.core.decisions.sweep import Missed
 from splitbrain.harness.report.github import report_to_github
 from splitbrain.harness.report.junit import write_junit
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.report.scenarios.details import draw_text_diagram
-from splitbrain.harness.report.scenarios.facts import GUIDE, PATTERNS, sanitize_command
-from splitbrain.harness.report.scenarios.picture import draw_sequence
-from splitbrain.harness.report.scenarios.points import build_point_tables
-from splitbrain.harness.report.scenarios.sequence import MAX_ROWS, build_sequence
 from splitbrain.harness.store.trials import Message, Point
 from splitbrain.harness.testing.calls import Judged
 from testkit.harness.trial_logs import (

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.scenarios.observer import OpenTrial
-from splitbrain.harness.scenarios.scenario import Scenario, Trial
-from splitbrain.harness.scenarios.sensitivity import double_change, find_blind_rules
+from splitbrain.harness.apps.scenarios.observer import OpenTrial
+from splitbrain.harness.apps.scenarios.scenario import Scenario, Trial
+from splitbrain.harness.apps.scenarios.sensitivity import double_change, find_blind_rules
 
 
 @pytest.mark.parametrize(

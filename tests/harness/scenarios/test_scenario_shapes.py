@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.scenarios.shapes import describe_shape
+from splitbrain.harness.apps.scenarios.shapes import describe_shape
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ from http.server import BaseHTTPRequestHandler
 
 import pytest
 
+from splitbrain.harness.apps.scenarios import observer as observer_module
+from splitbrain.harness.apps.scenarios.observer import Observer, OpenTrial
+from splitbrain.harness.apps.scenarios.scenario import Scenario, Suite
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.masking import clear_secrets, mask
-from splitbrain.harness.scenarios import observer as observer_module
-from splitbrain.harness.scenarios.observer import Observer, OpenTrial
-from splitbrain.harness.scenarios.scenario import Scenario, Suite
+from splitbrain.harness.core.secrets.masking import clear_secrets, mask
 from splitbrain.harness.store.trials import TrialRecord
 from tests.harness.loopback_application import Server
 

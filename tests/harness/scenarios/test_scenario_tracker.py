@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.discovery import Opened
-from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger, list_new_keys
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.discovery import Opened
+from splitbrain.harness.apps.scenarios.tracker import ChangeTracker, Ledger, list_new_keys
 from splitbrain.harness.store.trials import TrialLog
 from tests.harness.memory_shop import Database
 

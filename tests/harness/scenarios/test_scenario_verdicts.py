@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.check.scenarios.patterns import recognize_pattern
-from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.core.sweep import Coverage, Missed
+from splitbrain.harness.apps.verdict.patterns import recognize_pattern
+from splitbrain.harness.apps.verdict.verdict import check_trials
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.store.trials import Observation, Point
 from tests.harness.wallet_trials import ORDER, RULE, make_log, make_trial, parse_trace
 

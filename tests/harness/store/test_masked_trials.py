@@ -1,6 +1,6 @@
 """Masking a log of trials keeps what a verdict compares."""
 
-from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.store.trials import TrialLog, read_trials, write_trials
 
 

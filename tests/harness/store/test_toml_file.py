@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule.schedule_file import ScheduleContext, read_schedule

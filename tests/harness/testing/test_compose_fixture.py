@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import BASE
+from splitbrain.harness.clusters.docker.engine.images import BASE
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.testing.compose import ComposeProjects
 from splitbrain.harness.testing.private_projects import PrivateProjects

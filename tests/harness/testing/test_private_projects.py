@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.testing import private_projects
 from splitbrain.harness.testing.private_projects import PrivateProjects, find_shared_objects

@@ -18,39 +18,39 @@ from typing import NamedTuple
 import msgspec
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
-from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.copies.change_preparation import DesignedChange, design_change, prepare_change
-from splitbrain.harness.clusters.docker.copies.command_gate import gate_commands
-from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
-from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets, store_logs_on_failure
-from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
-from splitbrain.harness.clusters.docker.copies.firewall import guard_services, install_firewall
-from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
-from splitbrain.harness.clusters.docker.copies.images import ImageSupply, name_default_images
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES
-from splitbrain.harness.clusters.docker.copies.marker import mark_copy
-from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside, check_subnets_are_free, count_replicas
-from splitbrain.harness.clusters.docker.copies.original import survey_original
-from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
-from splitbrain.harness.clusters.docker.copies.resolver import name_resolver, start_resolver, use_resolver
-from splitbrain.harness.clusters.docker.copies.set_up_command import run_set_up
-from splitbrain.harness.clusters.docker.copies.settings_files import read_original_folders
-from splitbrain.harness.clusters.docker.copies.settings_writer import seed_named_files
-from splitbrain.harness.clusters.docker.copies.starting import start_services
-from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
-from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
-from splitbrain.harness.clusters.docker.copies.waiting import READY_TIMEOUT_S, ReadinessWait
-from splitbrain.harness.clusters.docker.engine import RUN, Engine
-from splitbrain.harness.clusters.docker.helper import remove_container
-from splitbrain.harness.clusters.docker.images import ensure_images
-from splitbrain.harness.clusters.docker.labels import PROJECT
-from splitbrain.harness.clusters.docker.model import Model
-from splitbrain.harness.clusters.docker.removal import remove_run
-from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
+from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
+from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
+from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
+from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
+from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
+from splitbrain.harness.clusters.docker.copies.isolation.command_gate import gate_commands
+from splitbrain.harness.clusters.docker.copies.isolation.filling import fill_private_copies, survey_engine_host
+from splitbrain.harness.clusters.docker.copies.isolation.host_files import PathFacts
+from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply, name_default_images
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.isolation.networks import check_host_is_outside, check_subnets_are_free, count_replicas
+from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
+from splitbrain.harness.clusters.docker.copies.isolation.resolver import name_resolver, start_resolver, use_resolver
+from splitbrain.harness.clusters.docker.copies.isolation.ulimits import lower_open_file_limits
+from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Original, refuse_commands_on_original
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.project.leaving_out import ALL_SERVICES
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.settings.settings_files import read_original_folders
+from splitbrain.harness.clusters.docker.copies.settings.settings_writer import seed_named_files
+from splitbrain.harness.clusters.docker.copies.start.evidence import register_copy_secrets, store_logs_on_failure
+from splitbrain.harness.clusters.docker.copies.start.set_up_command import run_set_up
+from splitbrain.harness.clusters.docker.copies.start.starting import start_services
+from splitbrain.harness.clusters.docker.copies.start.waiting import READY_TIMEOUT_S, ReadinessWait
+from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine
+from splitbrain.harness.clusters.docker.engine.helper import remove_container
+from splitbrain.harness.clusters.docker.engine.images import ensure_images
+from splitbrain.harness.clusters.docker.engine.labels import PROJECT
+from splitbrain.harness.clusters.docker.network.firewall import guard_services, install_firewall
+from splitbrain.harness.clusters.docker.nodes.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest

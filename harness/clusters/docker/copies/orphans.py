@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from splitbrain.harness.clusters.docker.engine import ATTACHED, HOST, OWNER, STARTED, Engine, host_identity, start_time
-from splitbrain.harness.clusters.docker.leftovers import heal_crashed, list_objects_by_run
-from splitbrain.harness.clusters.docker.removal import remove_run
+from splitbrain.harness.clusters.docker.cleanup.leftovers import heal_crashed, list_objects_by_run
+from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
+from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, HOST, OWNER, STARTED, Engine, host_identity, start_time
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Say
 

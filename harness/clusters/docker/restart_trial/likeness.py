@@ -9,7 +9,7 @@ import posixpath
 from collections import Counter
 
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
-from splitbrain.harness.clusters.docker.model import Model, escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.compose.model import Model, escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject, get_service
 from splitbrain.harness.core.errors import SetupError
 

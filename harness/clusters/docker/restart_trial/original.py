@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
-from splitbrain.harness.clusters.docker.attach import list_all_containers
-from splitbrain.harness.clusters.docker.copies.resolve import ALL_PROFILES
-from splitbrain.harness.clusters.docker.engine import ROLE, Engine
-from splitbrain.harness.clusters.docker.facts import read_listening_ports
-from splitbrain.harness.clusters.docker.labelled_files import describe_origin
-from splitbrain.harness.clusters.docker.labels import NUMBER, ONEOFF, PROJECT, SERVICE
-from splitbrain.harness.clusters.docker.shared_namespaces import find_shared_namespaces
+from splitbrain.harness.clusters.docker.attached.attach import list_all_containers
+from splitbrain.harness.clusters.docker.compose.labelled_files import describe_origin
+from splitbrain.harness.clusters.docker.copies.project.resolve import ALL_PROFILES
+from splitbrain.harness.clusters.docker.engine.engine import ROLE, Engine
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.facts.shared_namespaces import find_shared_namespaces
 from splitbrain.harness.core.protocols.copies import CopySource
 
 SHARED_NETWORKS = ("bridge", "host", "none")  # Docker's own; that two containers are on one does not relate them

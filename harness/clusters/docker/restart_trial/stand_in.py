@@ -12,17 +12,17 @@ from pathlib import Path
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
-from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, read_addresses
-from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
-from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
-from splitbrain.harness.clusters.docker.copies.hooks import POST_START
-from splitbrain.harness.clusters.docker.copies.waiting import FIRST_RANDOM_PORT
-from splitbrain.harness.clusters.docker.created import make_tar
-from splitbrain.harness.clusters.docker.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.facts import read_listening_ports
-from splitbrain.harness.clusters.docker.health_checks import get_health_command, run_health_check
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT
+from splitbrain.harness.clusters.docker.copies.disks.disks import is_placeholder
+from splitbrain.harness.clusters.docker.copies.start.evidence import quote_logs
+from splitbrain.harness.clusters.docker.copies.start.hooks import POST_START
+from splitbrain.harness.clusters.docker.copies.start.waiting import FIRST_RANDOM_PORT
+from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.health_checks import get_health_command, run_health_check
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.engine.labels import ONEOFF, PROJECT
+from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.network.address_restore import AddressRestorer, read_addresses
+from splitbrain.harness.clusters.docker.nodes.created import make_tar
 from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject, get_service, map_places
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy

@@ -16,7 +16,7 @@ from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.cluster import KubernetesReacted
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitApart, ExitByOthers, UnexpectedExit
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
 MAX_MESSAGE_CHARS = 300

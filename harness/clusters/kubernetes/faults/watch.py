@@ -16,7 +16,7 @@ from typing import BinaryIO
 
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
-from splitbrain.harness.core.masking import mask_output
+from splitbrain.harness.core.secrets.masking import mask_output
 
 RETRY_S, MAX_LINE_BYTES = 1.0, 1 << 24
 # The command replaces the shell, which leads a session. A background job ends that process group when stdin closes.

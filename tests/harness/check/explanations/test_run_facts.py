@@ -8,7 +8,7 @@ from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Example
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.promised import update_promise

@@ -11,7 +11,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.interface.signature import Signature
 from splitbrain.harness.check.witnesses.verify import check_conforming
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays import call_classes, tokens
 from splitbrain.harness.history.arrays.call_classes import CallClass
 from splitbrain.harness.history.history import History

@@ -10,7 +10,7 @@ from splitbrain.harness.check.interface.signature import VALUE, Operation, Signa
 from splitbrain.harness.check.witnesses.retyped import restore_types
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from tests.harness.conform_cases import OPERATIONS, SIGNATURE, TXN, build, conform, named
 

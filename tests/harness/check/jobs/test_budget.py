@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -13,7 +13,7 @@ from splitbrain.harness.check.jobs import budget
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.compiled import policy
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 
 MB = 1 << 20
 UNLIMITED = resource.RLIM_INFINITY

@@ -30,7 +30,7 @@ from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util import live_runs, memory
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 from splitbrain.harness.history import pipes, write_edn
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts

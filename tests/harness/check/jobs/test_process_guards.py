@@ -13,7 +13,7 @@ from splitbrain.harness.check.jobs import budget
 from splitbrain.harness.check.jobs.budget import Job, call_while_waiting, run_jobs
 from splitbrain.harness.compiled import policy
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, UsageError
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import Reason, Verdict
 from splitbrain.harness.run import supervise as supervising
 from splitbrain.harness.run.supervise import ProcessExit, supervise
 

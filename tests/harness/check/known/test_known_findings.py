@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.advice import advise_on_violation
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results

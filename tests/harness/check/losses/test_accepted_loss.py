@@ -3,7 +3,7 @@
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.core.verdicts.verdict import Primaries
 from splitbrain.harness.report.summary import HARMLESS_PRIMARIES, build_summary_parts, describe_headline
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

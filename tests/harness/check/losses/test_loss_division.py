@@ -7,9 +7,9 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.check.losses.fault_costs import FaultLoss, Uptime
 from splitbrain.harness.check.losses.loss_division import Culprit, Stretch, list_stretches
-from splitbrain.harness.core.fault_costs import Burst, FaultCost, Outage
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.core.verdicts.fault_costs import Burst, FaultCost, Outage
+from splitbrain.harness.core.verdicts.verdict import Loss
 from testkit.checkers.histories_failovers import Failover, draw_failovers, simulate_failovers
 
 MARGIN_S = 0.5  # the load is too sparse to show a loss's length more exactly

@@ -13,7 +13,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.losses.moments import Gap, ReadResult, find_gaps, group_into_losses
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.brief import MAX_LINES
 from splitbrain.harness.report.cause import _describe_events, _describe_other_cases, describe_cause

@@ -6,7 +6,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.staleness.checker import Staleness
-from splitbrain.harness.core.write_doubts import INCOMPLETE
+from splitbrain.harness.core.verdicts.write_doubts import INCOMPLETE
 from splitbrain.harness.report.summary import describe_headline
 from testkit.checkers.histories_availability import store_register_run
 

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.core.fixes import FoundRisk, RecordedRisks
+from splitbrain.harness.core.verdicts.fixes import FoundRisk, RecordedRisks
 from splitbrain.targets.kafka.fixes import NO_FLUSH
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
 

@@ -13,7 +13,7 @@ from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.harness.check.losses.write_fates import find_fates
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.witnesses.verify import check_and_verify
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.report.summary import describe_headline
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, to_ns
 from testkit.checkers.histories_fates import CACHED, KEPT, LATE, LOST, QUEUED, RUNS, SEEN_THEN_LOST, UNREAD

@@ -13,7 +13,7 @@ from splitbrain.harness.check.timeline import timeline
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 NO_OPTIONS = CheckRequest()

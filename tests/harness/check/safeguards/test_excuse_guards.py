@@ -13,8 +13,8 @@ from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT
 from splitbrain.harness.check.witnesses import verify
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.rulings import decide
-from splitbrain.harness.core.verdict import CUT_SHORT, Anomaly, Verdict
+from splitbrain.harness.core.verdicts.rulings import decide
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from testkit.harness.decisions import decide_on
 

@@ -8,8 +8,8 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.rulings import decide
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.rulings import decide
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
 from testkit.harness.decisions import decide_on

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
 from testkit.harness.decisions import decide_on
 

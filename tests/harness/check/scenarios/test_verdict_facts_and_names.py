@@ -3,20 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios import roles
-from splitbrain.harness.check.scenarios.describing import describe_rows, remove_implied, select_named
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.facts import (
-    DISTINCT,
-    REPEATED,
-    Place,
-    collect_facts,
-    format_both,
-    format_fact,
-    is_moved_time,
-    measure,
-)
-from splitbrain.harness.check.scenarios.replayed import add_symptoms, explain_uncompared, remove_symptom
+from splitbrain.harness.apps.verdict import roles
+from splitbrain.harness.apps.verdict.describing import describe_rows, remove_implied, select_named
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.facts import DISTINCT, REPEATED, Place, collect_facts, format_both, format_fact, is_moved_time, measure
+from splitbrain.harness.apps.verdict.replayed import add_symptoms, explain_uncompared, remove_symptom
 from splitbrain.harness.store.trials import Change
 from tests.harness.written_trials import (
     ROUTES,

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios import recorded
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.findings import group_findings
-from splitbrain.harness.check.scenarios.judge import Broken
-from splitbrain.harness.check.scenarios.patterns import Pattern
+from splitbrain.harness.apps.verdict import recorded
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.findings import group_findings
+from splitbrain.harness.apps.verdict.judge import Broken
+from splitbrain.harness.apps.verdict.patterns import Pattern
 from splitbrain.harness.store.trials import Message, Observation, Point, Staleness
 from tests.harness.written_trials import (
     ROUTES,

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios import gaps, recorded, scope
-from splitbrain.harness.check.scenarios.findings import group_findings
-from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.apps.verdict import gaps, recorded, scope
+from splitbrain.harness.apps.verdict.findings import group_findings
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.trials import Injection, Message, Observation, Point, Recorded, RequestGroup, ScenarioRecord
 from tests.harness.written_trials import (
     COMMIT,

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.facts import DISTINCT, collect_facts
-from splitbrain.harness.check.scenarios.weights import Probed
+from splitbrain.harness.apps.verdict.facts import DISTINCT, collect_facts
+from splitbrain.harness.apps.verdict.weights import Probed
 from splitbrain.harness.store.trials import Observation
 from tests.harness.written_trials import (
     ROUTES,

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.describing import describe_excess
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.facts import Place
-from splitbrain.harness.check.scenarios.patterns import Pattern
-from splitbrain.harness.check.scenarios.verdict import check_trials, describe_cause, describe_finding, describe_injection
-from splitbrain.harness.core.sweep import Coverage
-from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
+from splitbrain.harness.apps.verdict.describing import describe_excess
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.facts import Place
+from splitbrain.harness.apps.verdict.patterns import Pattern
+from splitbrain.harness.apps.verdict.verdict import check_trials, describe_cause, describe_finding, describe_injection
+from splitbrain.harness.core.decisions.sweep import Coverage
+from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.trials import AT_ONCE, Injection, Message, Observation, Point, Recorded, RequestGroup, Staleness
 from tests.harness.written_trials import (
     COMMIT,

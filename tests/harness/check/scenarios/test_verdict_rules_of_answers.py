@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.rules import decide
-from splitbrain.harness.check.scenarios.shown import Ids, Mismatch, Variation, list_comparable, relate_ids
-from splitbrain.harness.check.scenarios.weights import Probed
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.rules import decide
+from splitbrain.harness.apps.verdict.shown import Ids, Mismatch, Variation, list_comparable, relate_ids
+from splitbrain.harness.apps.verdict.weights import Probed
 from splitbrain.harness.store.trials import Part
 from tests.harness.written_trials import (
     ROUTES,

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios import signs
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.facts import Place
-from splitbrain.harness.check.scenarios.guesses import decide_with_guesses
-from splitbrain.harness.check.scenarios.rules import decide
+from splitbrain.harness.apps.verdict import signs
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.facts import Place
+from splitbrain.harness.apps.verdict.guesses import decide_with_guesses
+from splitbrain.harness.apps.verdict.rules import decide
 from tests.harness.written_trials import (
     ROUTES,
     add,

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.scenarios.effects import Difference
-from splitbrain.harness.check.scenarios.judge import Broken
-from splitbrain.harness.check.scenarios.outcomes import Outcomes
-from splitbrain.harness.check.scenarios.patterns import count_deliveries, recognize_pattern
+from splitbrain.harness.apps.verdict.effects import Difference
+from splitbrain.harness.apps.verdict.judge import Broken
+from splitbrain.harness.apps.verdict.outcomes import Outcomes
+from splitbrain.harness.apps.verdict.patterns import count_deliveries, recognize_pattern
 from splitbrain.harness.store.trials import Message, Observation, Point, Staleness
 from tests.harness.written_trials import ROUTES, add, inject, make_judge, make_trial, run_alone, run_in_turn, send, update
 

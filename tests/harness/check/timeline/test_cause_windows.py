@@ -10,7 +10,7 @@ from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.known.known_findings import _coincides_with_faults, match_known_finding
 from splitbrain.harness.check.losses.write_fates import find_fates
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.verdict import Anomaly, Example
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Example
 from splitbrain.harness.report.cause import describe_cause
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.page.costs import build_cost_table

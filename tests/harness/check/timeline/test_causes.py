@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.check.timeline.causes import RunFaults
 from splitbrain.harness.check.timeline.downtimes import find_downtimes
 from splitbrain.harness.check.timeline.intervals import fault_intervals
-from splitbrain.harness.core.verdict import Anomaly, Downtime
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Downtime
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import Results
 from tests.harness.fault_histories import make_fault_history

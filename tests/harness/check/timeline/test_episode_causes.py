@@ -6,7 +6,7 @@ from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Episode, Example, Happened
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.cause import CAUSE_LABEL, describe_cause
 from splitbrain.harness.store.results import Results

@@ -17,10 +17,10 @@ from splitbrain.harness.check.known.key_facts import locate_anomaly
 from splitbrain.harness.check.timeline import impacts
 from splitbrain.harness.check.timeline import timeline as timeline_module
 from splitbrain.harness.check.timeline.impacts import UNRECORDED_IMPACTS, read_impact
+from splitbrain.harness.core.nemesis.fault import FaultDefaults, Running, load_fault_class
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import FaultDefaults, Running, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.text import write_report
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
@@ -208,7 +208,7 @@ def test_another_tools_value_falls_back_to_the_name(value):
 def test_an_installed_fault_that_declares_nothing_is_judged_by_its_mechanism(monkeypatch, effect, impact):
     plugin = with_defaults(type("Plugin", (), {"effect": effect}), FaultDefaults)
     monkeypatch.setattr(impacts, "is_registered", lambda group, name: True)
-    loader = "splitbrain.harness.core.protocols.fault.load_fault_class"
+    loader = "splitbrain.harness.core.nemesis.fault.load_fault_class"
     monkeypatch.setattr(loader, lambda name: plugin if name == "plugin" else load_fault_class(name))
     assert read_impact("plugin", {}) == impact
 

@@ -11,10 +11,10 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.interface.signature import VALUE, Operation, Signature
 from splitbrain.harness.check.witnesses import verify
 from splitbrain.harness.check.witnesses.verify import UNVERIFIED, OutOfTime, check_and_verify, verify_verdict
-from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import HistoryError, TooManyOrders
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Happened, Reason, Verdict, reconcile_reasons, worst_verdict
+from splitbrain.harness.core.settings import registry
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Downtime, Happened, Reason, Verdict, reconcile_reasons, worst_verdict
 from splitbrain.harness.history.history import History
 
 HISTORY = History([Op(0, 0, 0, "invoke", "read", None)])

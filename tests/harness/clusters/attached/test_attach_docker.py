@@ -8,7 +8,7 @@ import docker
 import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.nemeses.agent.clock.clocks import is_patched
 from testkit.harness.docker_clusters import docker_unavailable_reason, make_cluster

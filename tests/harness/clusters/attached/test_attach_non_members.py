@@ -7,16 +7,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.clusters.docker.attached.non_members import find_non_members
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
-from splitbrain.harness.clusters.docker.non_members import find_non_members
-from splitbrain.harness.clusters.reachability import try_connect
-from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
+from splitbrain.harness.clusters.survey.reachability import try_connect
+from splitbrain.harness.core.decisions.node_roles import list_serving_nodes, make_target_site
+from splitbrain.harness.core.decisions.readiness import await_node
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import await_node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -109,7 +109,7 @@ def test_container_exit_is_classified(ended, code, apart, known, kind):
 
 def test_signal_from_a_finished_run_is_remembered(monkeypatch):
     held = {"shop_web_1"}
-    monkeypatch.setattr("splitbrain.harness.clusters.docker.leftovers.attached_by_other_runs", lambda engine, run: held)
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.cleanup.leftovers.attached_by_other_runs", lambda engine, run: held)
     web, db = Node("n1", 0, label="shop_web_1"), Node("n2", 1, label="shop_db_1")
     others = OtherRuns(None, "run", {"n1": web, "n2": db}.get)
     others.on_signal("n1")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
-from splitbrain.harness.core.aliases import list_node_aliases, resolve_name, resolve_names
+from splitbrain.harness.clusters.docker.attached.attach import find_nodes, select_containers
+from splitbrain.harness.core.decisions.aliases import list_node_aliases, resolve_name, resolve_names
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.site import Node

@@ -8,10 +8,10 @@ import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
-from splitbrain.harness.clusters.docker.attach import find_nodes
-from splitbrain.harness.clusters.docker.helper import agent_argv
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, _writable_mounts
-from splitbrain.harness.clusters.docker.nodes import REMOVED, NodeContainers
+from splitbrain.harness.clusters.docker.attached.attach import find_nodes
+from splitbrain.harness.clusters.docker.engine.helper import agent_argv
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot, _writable_mounts
+from splitbrain.harness.clusters.docker.nodes.nodes import REMOVED, NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
 from splitbrain.harness.core.protocols.fault_backend import Mechanism

@@ -8,8 +8,8 @@ import pytest
 import tomli_w
 
 from splitbrain.harness.cli.commands import shrink_command
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.experiments import attached_series, shrink_run

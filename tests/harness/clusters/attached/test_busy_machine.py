@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from splitbrain.harness.clusters.docker.images import BASE
+from splitbrain.harness.clusters.docker.engine.images import BASE
 from tests.harness.long_runs import IN_DOCKER, LONG_RUNS, TOP, get_run_id, list_running, run_to_verdict, start_compose
 from tests.harness.runs import splitbrain, wait_until_false
 from tests.nemeses.fault_traces import find_leftovers

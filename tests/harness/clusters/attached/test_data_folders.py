@@ -11,12 +11,12 @@ import pytest
 
 from splitbrain import Consequence, Container
 from splitbrain.harness.clusters.attached.data_folders import add_data_risk, derive_data_folders, find_host_named_folder
-from splitbrain.harness.clusters.docker import storage
-from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
-from splitbrain.harness.clusters.docker.storage import NOTHING_PROBED, add_storage
+from splitbrain.harness.clusters.docker.facts import storage
+from splitbrain.harness.clusters.docker.facts.health_watchers import find_health_watchers
+from splitbrain.harness.clusters.docker.facts.storage import NOTHING_PROBED, add_storage
 from splitbrain.harness.clusters.kubernetes import facts as pod_facts
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.util.file_probe import probe_container
 
 MOUNTINFO = r"""1 0 0:1 / / rw - overlay overlay rw

@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.docker import floating_address
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-from splitbrain.harness.clusters.entry_points import parse_via
-from splitbrain.harness.clusters.services import classify_other_services
+from splitbrain.harness.clusters.docker.network import floating_address
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.survey.entry_points import parse_via
+from splitbrain.harness.clusters.survey.services import classify_other_services
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.containers import Container
 

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from splitbrain.harness.clusters.attached.sockets import trace_backends
-from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 
 HEADER = "  sl  local_address rem_address   st tx_queue rx_queue\n"

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.check.remedies.fixes import list_standing_risks
 from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
 from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
-from splitbrain.harness.clusters.docker.storage import NOTHING_PROBED, add_storage, find_uninspected_sharers
+from splitbrain.harness.clusters.docker.facts.storage import NOTHING_PROBED, add_storage, find_uninspected_sharers
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.protocols.containers import Container

@@ -10,20 +10,20 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.harness.clusters import entry_points
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.entry_points import parse_via
+from splitbrain.harness.clusters.survey import entry_points
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.entry_points import parse_via
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.generators.simulate import simulate
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.entry_point import VIA, EntryPoint, may_share_sessions
-from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.clients.client_routes import EntryRoutes
 from splitbrain.harness.run.preflight.entry_check import EntryCheck
 from splitbrain.harness.run.preflight.markers import KINDS

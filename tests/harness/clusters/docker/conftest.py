@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker import endpoints as docker_endpoints
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.network import endpoints as docker_endpoints
+from splitbrain.harness.clusters.docker.network.endpoints import Endpoints
 
 
 @pytest.fixture

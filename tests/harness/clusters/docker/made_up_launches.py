@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 import msgspec
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker import launches
+from splitbrain.harness.clusters.docker.facts import launches
 from splitbrain.harness.core.protocols.site import Node
 
 CREATED = "2027-01-02T00:00:00Z"

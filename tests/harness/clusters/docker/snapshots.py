@@ -1,6 +1,6 @@
 """The states of a made-up container on loopback addresses."""
 
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
 
 FIRST, SECOND, PORT = "127.0.66.2", "127.0.66.3", 4100
 NO_PID = 1 << 23  # above Linux's limit

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.evidence import quote_reason
-from splitbrain.harness.clusters.docker.logs import probe
-from splitbrain.harness.clusters.docker.logs.files import date_late_lines
-from splitbrain.harness.clusters.docker.logs.output import LoggedStream
-from splitbrain.harness.clusters.docker.logs.writer import LogWriter
-from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.clusters.docker.copies.start.evidence import quote_reason
+from splitbrain.harness.clusters.docker.nodes.logs import probe
+from splitbrain.harness.clusters.docker.nodes.logs.files import date_late_lines
+from splitbrain.harness.clusters.docker.nodes.logs.output import LoggedStream
+from splitbrain.harness.clusters.docker.nodes.logs.writer import LogWriter
+from splitbrain.harness.core.secrets.masking import register_secrets
 
 LOG = "/var/log/db.log"
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.diagnostics.container_hazards import survey_containers
-from splitbrain.harness.clusters.docker import storage
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.facts import storage
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.run.preparation.survey import inspect_project
 from testkit.harness import copies

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.docker import address_restore as docker_homes
-from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, describe_address_change, free_below, read_addresses
+from splitbrain.harness.clusters.docker.network import address_restore as docker_homes
+from splitbrain.harness.clusters.docker.network.address_restore import AddressRestorer, describe_address_change, free_below, read_addresses
 
 
 class Docker:

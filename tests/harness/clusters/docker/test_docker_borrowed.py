@@ -13,7 +13,7 @@ import pytest
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.clients.connect_gate import ConnectGate
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import Attach
 from testkit.harness.docker_clusters import docker_unavailable_reason, leftovers_of, make_cluster, until

@@ -16,9 +16,9 @@ import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.engine import Engine, is_owner_alive, run_labels
-from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag, recipe_tag
-from splitbrain.harness.clusters.reachability import try_connect
+from splitbrain.harness.clusters.docker.engine.engine import Engine, is_owner_alive, run_labels
+from splitbrain.harness.clusters.docker.engine.images import ensure_images, helper_tag, recipe_tag
+from splitbrain.harness.clusters.survey.reachability import try_connect
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.fault_backend import ClockChange

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from splitbrain.harness.clusters.docker.context import EngineEndpoint, Tls, find_engine_endpoint, normalize_address
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine.context import EngineEndpoint, Tls, find_engine_endpoint, normalize_address
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.errors import SetupError
 
 pytestmark = pytest.mark.cluster

@@ -11,12 +11,12 @@ import time
 import docker
 import pytest
 
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
-from splitbrain.harness.clusters.docker.engine import RUN, Engine
-from splitbrain.harness.clusters.docker.facts import inspect_containers
-from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
-from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.clusters.docker.locality import is_routed_to_bridge
+from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine
+from splitbrain.harness.clusters.docker.engine.images import ensure_images, helper_tag
+from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
+from splitbrain.harness.clusters.docker.network.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.network.inspector import Inspector
+from splitbrain.harness.clusters.docker.network.locality import is_routed_to_bridge
 from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_clusters import docker_unavailable_reason, until
 from testkit.remote_engine import imitate_remote_engine, remote_engine_unavailable_reason

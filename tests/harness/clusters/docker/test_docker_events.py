@@ -4,8 +4,8 @@ import contextlib
 import queue
 from types import SimpleNamespace
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.watch import EventWatcher
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.nodes.watch import EventWatcher
 
 YEAR_2100 = 4_102_444_800
 

@@ -9,11 +9,11 @@ import pytest
 from splitbrain.harness.cli.diagnostics.manual_fault import FaultResult
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.clusters.backends.agent import AgentBackend
-from splitbrain.harness.clusters.docker.damage import describe_damage, record_damage
-from splitbrain.harness.clusters.docker.folders import describe_folders
+from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage, record_damage
+from splitbrain.harness.clusters.docker.facts.folders import describe_folders
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import NodeLocation
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.bit_flip import BitFlip

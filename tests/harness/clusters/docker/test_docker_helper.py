@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 from docker.api.client import APIClient
 
-from splitbrain.harness.clusters.docker import helper as docker_helper
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import helper as docker_helper
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 
 pytestmark = pytest.mark.cluster
 
@@ -50,7 +50,7 @@ def test_helper_is_not_confined_by_apparmor():
 
 ATTACH_AND_COLLECT = """
 import gc, sys, types, docker
-from splitbrain.harness.clusters.docker.helper import attach_stdio
+from splitbrain.harness.clusters.docker.engine.helper import attach_stdio
 with docker.APIClient(f"unix://{sys.argv[1]}", version="1.41") as api:
     with attach_stdio(types.SimpleNamespace(api=api), "c1") as stream:
         gc.collect()

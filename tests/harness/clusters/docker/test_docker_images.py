@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker import images as docker_images
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import BASE, DOCKER_HUB_PREFIX, split_image_name
+from splitbrain.harness.clusters.docker.engine import images as docker_images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.images import BASE, DOCKER_HUB_PREFIX, split_image_name
 from splitbrain.harness.core.errors import SetupError
 from testkit.harness.docker_clusters import docker_unavailable_reason
 

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot, Inspector
 
 DOCKER, PODMAN = ([{"Name": name}] for name in ("Engine", "Podman Engine"))
 SEEN = ContainerSnapshot("c1", True, False, 4242, None, "running", False, (), {}, {}, False, "")

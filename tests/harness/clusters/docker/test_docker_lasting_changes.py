@@ -10,13 +10,13 @@ import docker
 import pytest
 
 from splitbrain.harness.cli.diagnostics.draft import render_draft
+from splitbrain.harness.clusters.docker.attached.non_members import find_non_members
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
-from splitbrain.harness.clusters.docker.helper import run_once
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.clusters.docker.non_members import find_non_members
+from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.helper import run_once
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.network.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.network.inspector import Inspector
 from splitbrain.harness.core.protocols.containers import Container
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo

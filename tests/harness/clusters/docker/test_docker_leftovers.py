@@ -6,11 +6,11 @@ import os
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker import leftovers as docker_leftovers
 from splitbrain.harness.clusters.docker import pipe
-from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, STARTED, run_labels
-from splitbrain.harness.clusters.docker.helper import HelperResult
+from splitbrain.harness.clusters.docker.cleanup import leftovers as docker_leftovers
+from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, RUN, STARTED, run_labels
+from splitbrain.harness.clusters.docker.engine.helper import HelperResult
 from splitbrain.harness.core.errors import LostError
 
 

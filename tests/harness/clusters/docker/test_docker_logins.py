@@ -10,8 +10,8 @@ import pytest
 import requests
 import urllib3
 
-from splitbrain.harness.clusters.docker import images
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import images
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.errors import SetupError
 
 PROGRAMS = {"expired": "echo 'the token has expired'; exit 1", "chatty": "echo hello", "good": """echo '{"Username":"ann","Secret":"s"}'"""}

@@ -11,7 +11,7 @@ import docker
 import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import BASE
+from splitbrain.harness.clusters.docker.engine.images import BASE
 from splitbrain.harness.core.protocols.cluster import Attach
 from testkit.harness.docker_clusters import TOP, docker_unavailable_reason, leftovers_of, make_cluster, until
 from testkit.harness.docker_target import Echo

@@ -11,9 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters import commands
-from splitbrain.harness.clusters.docker import engine as docker_engine
-from splitbrain.harness.clusters.docker.exec_command import exec_in_container
+from splitbrain.harness.clusters.docker.engine import engine as docker_engine
+from splitbrain.harness.clusters.docker.engine.exec_command import exec_in_container
+from splitbrain.harness.clusters.install import commands
 from splitbrain.nemeses.agent.processes import pauses as pauses_module
 from splitbrain.nemeses.agent.processes.process import is_stopped
 from splitbrain.nemeses.agent.undo.ledger import Ledger

@@ -10,8 +10,8 @@ import pytest_asyncio
 
 from splitbrain.harness.clusters.docker import pipe
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.images import BASE
+from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.images import BASE
 from splitbrain.harness.core.protocols.cluster import Attach
 from testkit.harness.docker_clusters import docker_unavailable_reason, make_cluster
 from testkit.harness.docker_target import Echo

@@ -6,11 +6,11 @@ import struct
 
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.engine import ROLE
-from splitbrain.harness.clusters.docker.helper import EXIT_MARK
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.removal import remove_run
+from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
+from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.engine.engine import ROLE
+from splitbrain.harness.clusters.docker.engine.helper import EXIT_MARK
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
 
 
 class RecordingEngine:

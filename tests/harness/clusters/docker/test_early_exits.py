@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.clusters.backends import agent
 from splitbrain.harness.clusters.docker import followed_nodes
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.site import Node

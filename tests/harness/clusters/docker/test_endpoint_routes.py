@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from splitbrain.harness.clusters.clients.redirect import redirect_address
-from splitbrain.harness.clusters.docker import endpoints as docker_endpoints
-from splitbrain.harness.clusters.docker.forwarder import Forwarder
+from splitbrain.harness.clusters.docker.network import endpoints as docker_endpoints
+from splitbrain.harness.clusters.docker.network.forwarder import Forwarder
 from tests.harness.clusters.docker.snapshots import DOWN, FIRST, NO_PID, PORT, SECOND, run_at
 
 

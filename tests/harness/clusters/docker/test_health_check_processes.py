@@ -3,7 +3,7 @@
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.clusters.entry_points import find_entry_program
+from splitbrain.harness.clusters.survey.entry_points import find_entry_program
 
 NGINX, MONGOS = ("nginx:", "master", "process"), ("mongos", "--configdb", "a/b")
 

@@ -10,8 +10,8 @@ import requests
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.cli.diagnostics import probing
-from splitbrain.harness.clusters.docker import helper
-from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
+from splitbrain.harness.clusters.docker.engine import helper
+from splitbrain.harness.clusters.docker.engine.engine import STARTED, run_labels
 
 
 class SlowEngine:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses
-from splitbrain.harness.clusters.docker.home_addresses import HomeAddresses
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.docker.network.address_restore import NetworkAddresses
+from splitbrain.harness.clusters.docker.network.home_addresses import HomeAddresses
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
 
 
 class Container:

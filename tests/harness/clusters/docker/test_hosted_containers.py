@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker import restart_policies
-from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.attached import restart_policies
+from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 

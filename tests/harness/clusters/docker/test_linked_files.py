@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.facts import read_small_file
+from splitbrain.harness.clusters.docker.facts.facts import read_small_file
 
 FILES = {"/run/postgres.yml": b"scope: shop\n"}
 LINKS = {"/home/postgres/postgres.yml": "/run/postgres.yml", "/dangling": "/missing"}

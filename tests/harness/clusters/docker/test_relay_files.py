@@ -4,7 +4,7 @@ import shutil
 import subprocess
 import sys
 
-from splitbrain.harness.clusters.docker.images import list_relay_files
+from splitbrain.harness.clusters.docker.engine.images import list_relay_files
 
 
 def test_a_library_can_read_its_own_version(tmp_path):

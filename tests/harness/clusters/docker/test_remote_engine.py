@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.harness.check.safeguards.dead_answers import ANSWERED_WHILE_DOWN
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.targets.redis import Redis
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.remote_engine import imitate_remote_engine, remote_engine_unavailable_reason

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker import states
+from splitbrain.harness.clusters.docker.engine import states
 
 
 @pytest.mark.parametrize(("age_s", "exits_at_s", "runs", "waited_s"), [(7, 99, True, 3), (0, 99, True, 10), (7, 9, False, 2)])

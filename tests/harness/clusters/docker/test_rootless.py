@@ -6,7 +6,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.helper import create_helper
+from splitbrain.harness.clusters.docker.engine.helper import create_helper
 
 # As RootlessKit with --detach-netns, and the Engine's shim. It prints the detached namespace, and starts a helper without its variables.
 SHIM = """

@@ -8,12 +8,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.harness.clusters.docker import exits, followed_nodes, lasting_changes, record, restart_policies, stop_claims
-from splitbrain.harness.clusters.docker.engine import RUN
+from splitbrain.harness.clusters.docker import exits, followed_nodes
+from splitbrain.harness.clusters.docker.attached import restart_policies
+from splitbrain.harness.clusters.docker.cleanup import lasting_changes
+from splitbrain.harness.clusters.docker.engine.engine import RUN
+from splitbrain.harness.clusters.docker.facts.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
-from splitbrain.harness.clusters.docker.nodes import NodeContainers
-from splitbrain.harness.clusters.docker.orchestrators import explain_ban
-from splitbrain.harness.clusters.docker.stop_claims import StopClaims
+from splitbrain.harness.clusters.docker.nodes import record, stop_claims
+from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.nodes.stop_claims import StopClaims
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.site import Node
 

@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
+from splitbrain.harness.clusters.docker.nodes.watch import EventWatcher
 from splitbrain.harness.clusters.docker.site import DockerSite
-from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.agent.links.cuts import Cut, Cuts

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.apps.scenarios.pods import PodApplication, explain_blocked_backend
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.clusters.kubernetes.add_ons import explain_untested_failover, find_mesh
 from splitbrain.harness.clusters.kubernetes.faults import agent_pod
@@ -17,7 +18,6 @@ from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Untested
-from splitbrain.harness.scenarios.pods import PodApplication, explain_blocked_backend
 from splitbrain.harness.store.results import Results
 from testkit.kubernetes.mock_kubectl import build_pod
 from tests.harness.mock_pods import ATTACH, CLAIM, EMPTY, KUBECTL, make_pod, mock

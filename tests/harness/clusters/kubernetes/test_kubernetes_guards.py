@@ -8,12 +8,12 @@ import time
 import pytest
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.clusters.kubernetes import guards, selection
 from splitbrain.harness.clusters.kubernetes.declared import expand_references
 from splitbrain.harness.clusters.kubernetes.facts import inspect_pods
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.project import is_reachable_on_loopback
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.store.plan import Plan, write_plan

@@ -17,8 +17,8 @@ from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_
 from splitbrain.harness.clusters.kubernetes.faults.services import list_addresses_within, match_services
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.secret_search import Settings, register_settings
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.secrets.secret_search import Settings, register_settings
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.panel import RunData
 from splitbrain.harness.report.panels.kubernetes import panel

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters.kubernetes.secret_values import describe_secrets
-from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.secret_search import register_settings
+from splitbrain.harness.core.secrets.masking import mask_output
+from splitbrain.harness.core.secrets.secret_search import register_settings
 
 
 def execute_here(*words):

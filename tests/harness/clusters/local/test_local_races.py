@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.sandbox import sandbox_unavailable_reason
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -10,15 +10,15 @@ import pytest
 
 from splitbrain.harness.clusters.local import cluster, work_folder
 from splitbrain.harness.clusters.local.cluster import LocalCluster
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 from splitbrain.harness.clusters.local.work_folder import WorkFolder
-from splitbrain.harness.clusters.sandbox import sandbox_unavailable_reason
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root's nodes change their user")
 
 AS_ANOTHER_USER = """
 import os, pathlib, subprocess, sys
 from splitbrain.harness.clusters.local.work_folder import WorkFolder
-from splitbrain.harness.clusters.sandbox import run_in_sandbox
+from splitbrain.harness.clusters.local.sandbox import run_in_sandbox
 
 def main():
     os.umask(0o077)

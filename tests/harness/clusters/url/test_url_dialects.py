@@ -15,11 +15,11 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.clients.unix_sockets import locate
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.url.session import describe_unapplied
+from splitbrain.harness.core.decisions.target_loading import find_target_for_url
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import clear_secrets
 from splitbrain.harness.core.protocols.cluster import Caps
-from splitbrain.harness.core.target_loading import find_target_for_url
-from splitbrain.harness.core.urls import Server, is_url, parse_url, strip_credentials
+from splitbrain.harness.core.secrets.masking import clear_secrets
+from splitbrain.harness.core.settings.urls import Server, is_url, parse_url, strip_credentials
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 

@@ -13,7 +13,7 @@ from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.urls import Server
 
 REQUESTS, ANSWERS = (ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)
 

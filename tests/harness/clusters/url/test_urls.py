@@ -13,10 +13,10 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.url import session
 from splitbrain.harness.clusters.url.session import confirm_writes, format_heal_command, list_places
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core.decisions.target_loading import find_target_for_url
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import clear_secrets, mask
-from splitbrain.harness.core.target_loading import find_target_for_url
-from splitbrain.harness.core.urls import Server, is_url, parse_url, strip_credentials
+from splitbrain.harness.core.secrets.masking import clear_secrets, mask
+from splitbrain.harness.core.settings.urls import Server, is_url, parse_url, strip_credentials
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.run.preflight import url_runs
 from splitbrain.harness.store.plan import Plan, format_plan

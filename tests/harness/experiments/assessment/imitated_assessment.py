@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from splitbrain import Survey
 from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.core import fault_gate, registry
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.failures.declaration import Failure
+from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.settings import registry
+from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import room, stage
 from splitbrain.harness.run.planning.setup import Setup

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures import catalog
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.experiments.assessment import episodes, wishes
 from tests.harness.experiments.assessment import imitated_assessment

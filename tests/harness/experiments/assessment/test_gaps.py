@@ -16,7 +16,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.copies import NO_VOLUME, Copy
-from splitbrain.harness.core.rulings import decide
+from splitbrain.harness.core.verdicts.rulings import decide
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.run.preparation import startup, survey
@@ -127,8 +127,8 @@ def test_a_member_that_only_a_later_copy_lacks_is_a_gap_of_its_rows(project, run
 def test_a_member_that_has_stalled_is_not_waited_for(project, monkeypatch, at_start):
     add_service(project, "standby", STANDBY | {"started": startup.clock.time()})
     describe_copy(monkeypatch, stalled=dict(at_start))
-    monkeypatch.setattr("splitbrain.harness.clusters.docker.copies.stalls.await_stalls", lambda *_: {"standby": "repeats an error"})
-    monkeypatch.setattr("splitbrain.harness.clusters.docker.engine.Engine", Mock())
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.copies.start.stalls.await_stalls", lambda *_: {"standby": "repeats an error"})
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.engine.engine.Engine", Mock())
     monkeypatch.setattr(startup.StartupWait, "should_retry", lambda _, reason, limit_s: limit_s > 0 and pytest.fail(reason))
     assert main(["run", *COPY, *ONE_ROW]) == 2
     assert "repeats an error" in read_results()["reason"]

@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from splitbrain import Consequence, Container, Node, Survey, View
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import defaults
-from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.decisions.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.failures import FAILURES, list_failure_names
-from splitbrain.harness.core.masking import register_secrets
-from splitbrain.harness.core.verdict import Reason, join_reasons
+from splitbrain.harness.core.secrets.masking import register_secrets
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.verdicts.verdict import Reason, join_reasons
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.planning.setup import Setup

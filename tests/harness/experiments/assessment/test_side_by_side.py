@@ -13,12 +13,12 @@ from msgspec.structs import replace
 
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.docker.copies import lifecycle
-from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
-from splitbrain.harness.core.addressing import Addressing
+from splitbrain.harness.clusters.docker.copies.isolation.user_commands import export_variables
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason
+from splitbrain.harness.core.records.addressing import Addressing
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason
 from splitbrain.harness.experiments import copy_series, single_run
 from splitbrain.harness.experiments.assessment import lane_leftovers, order, room, side_by_side
 from splitbrain.harness.run.preparation import addressing, facts

@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.recording.state import files_agent
-from splitbrain.harness.recording.state.files_agent import Entry
-from splitbrain.harness.recording.state.files_tree import decode_entry
+from splitbrain.harness.apps.recording.state import files_agent
+from splitbrain.harness.apps.recording.state.files_agent import Entry
+from splitbrain.harness.apps.recording.state.files_tree import decode_entry
 from tests.harness.threaded_agent import replace_module, serve_in_thread
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the agent runs on Linux")

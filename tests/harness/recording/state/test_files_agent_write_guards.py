@@ -9,8 +9,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.recording.state import files_agent
-from splitbrain.harness.recording.state.files_agent import Entry
+from splitbrain.harness.apps.recording.state import files_agent
+from splitbrain.harness.apps.recording.state.files_agent import Entry
 from tests.harness.threaded_agent import replace_module, serve_in_thread
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the agent runs on Linux")

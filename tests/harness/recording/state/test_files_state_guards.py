@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import files, files_tree
+from splitbrain.harness.apps.recording.state.files import FilesRecovery, FilesState
+from splitbrain.harness.apps.recording.state.files_roots import Root
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import files, files_tree
-from splitbrain.harness.recording.state.files import FilesRecovery, FilesState
-from splitbrain.harness.recording.state.files_roots import Root
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
 from tests.harness.memory_files import FOLDER, VOLUME, MemoryFiles
 from tests.harness.scripted_sql import catch
 

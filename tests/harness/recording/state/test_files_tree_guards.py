@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.recording.state import files_tree
-from splitbrain.harness.recording.state.files_roots import Root
-from splitbrain.harness.recording.state.files_tree import Hold, Tree
-from splitbrain.harness.recording.state.versions import Archive
+from splitbrain.harness.apps.recording.state import files_tree
+from splitbrain.harness.apps.recording.state.files_roots import Root
+from splitbrain.harness.apps.recording.state.files_tree import Hold, Tree
+from splitbrain.harness.apps.recording.state.versions import Archive
 from tests.harness.memory_files import FOLDER, VOLUME, MemoryFiles
 from tests.harness.scripted_sql import catch
 

@@ -6,11 +6,11 @@ import bson
 import pytest
 from pymongo.errors import OperationFailure
 
+from splitbrain.harness.apps.recording.state import mongodb
+from splitbrain.harness.apps.recording.state.mongodb_dump import write_collection
+from splitbrain.harness.apps.recording.state.mongodb_server import ACTIONS
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import mongodb
-from splitbrain.harness.recording.state.mongodb_dump import write_collection
-from splitbrain.harness.recording.state.mongodb_server import ACTIONS
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
 from tests.harness.memory_mongodb import Stored
 from tests.harness.mongodb_restore_fixtures import CHANGES, UNAUTHORIZED, db, join_set, log_in, number, read_dump
 from tests.harness.scripted_sql import catch

@@ -12,12 +12,12 @@ import pytest
 from pymongo import ReplaceOne, WriteConcern
 from pymongo.errors import BulkWriteError, OperationFailure
 
+from splitbrain.harness.apps.recording.state import mongodb, mongodb_accounts
+from splitbrain.harness.apps.recording.state.mongodb_dump import write_collection
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS
+from splitbrain.harness.apps.scenarios.stores.mongodb import BATCH, LOGIN_HINT
+from splitbrain.harness.apps.scenarios.stores.mongodb_writes import CODEC, Writes
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import mongodb, mongodb_accounts
-from splitbrain.harness.recording.state.mongodb_dump import write_collection
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
-from splitbrain.harness.scenarios.stores.mongodb import BATCH, LOGIN_HINT
-from splitbrain.harness.scenarios.stores.mongodb_writes import CODEC, Writes
 from tests.harness.memory_mongodb import Collection, Database, Stored
 from tests.harness.mongodb_restore_fixtures import BY_N, CHANGES, UNAUTHORIZED, db, join_set, log_in, number, read_dump
 from tests.harness.scripted_sql import catch

@@ -6,12 +6,12 @@ import sys
 import pymysql
 import pytest
 
-from splitbrain.harness.recording.state import mysql, mysql_accounts, mysql_json, mysql_script, mysql_statements
-from splitbrain.harness.recording.state.mysql_limited import OWNER, ROOT_HINT
-from splitbrain.harness.recording.state.mysql_statements import build_deletes, build_inserts
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.sql_dump import NO_ACCOUNTS, DumpError
-from splitbrain.harness.recording.state.sql_server import Blocked, Conflict, Rejected
+from splitbrain.harness.apps.recording.state import mysql, mysql_accounts, mysql_json, mysql_script, mysql_statements
+from splitbrain.harness.apps.recording.state.mysql_limited import OWNER, ROOT_HINT
+from splitbrain.harness.apps.recording.state.mysql_statements import build_deletes, build_inserts
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.sql_dump import NO_ACCOUNTS, DumpError
+from splitbrain.harness.apps.recording.state.sql_server import Blocked, Conflict, Rejected
 from tests.harness.mysql_restore_fixtures import (
     ACCEPTED,
     BAG,

@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, call
 import pymysql
 import pytest
 
-from splitbrain.harness.recording.state import (
+from splitbrain.harness.apps.recording.state import (
     mysql,
     mysql_accounts,
     mysql_catalog,
@@ -16,16 +16,16 @@ from splitbrain.harness.recording.state import (
     mysql_script,
     mysql_statements,
 )
-from splitbrain.harness.recording.state.mysql_dump import MysqlDumper
-from splitbrain.harness.recording.state.mysql_script import Section
-from splitbrain.harness.recording.state.mysql_statements import Layout, build_deletes, build_inserts
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.sql_dump import DumpError
-from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S, Rejected
-from splitbrain.harness.scenarios import queries
-from splitbrain.harness.scenarios.stores.mysql import OPTIONAL_SETTINGS, SETTINGS
-from splitbrain.harness.scenarios.stores.mysql_activity import SYSTEM_DATABASES
-from splitbrain.harness.scenarios.stores.mysql_table import Column, select_digest, select_image
+from splitbrain.harness.apps.recording.state.mysql_dump import MysqlDumper
+from splitbrain.harness.apps.recording.state.mysql_script import Section
+from splitbrain.harness.apps.recording.state.mysql_statements import Layout, build_deletes, build_inserts
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.sql_dump import DumpError
+from splitbrain.harness.apps.recording.state.sql_server import COPY_TIMEOUT_S, Rejected
+from splitbrain.harness.apps.scenarios import queries
+from splitbrain.harness.apps.scenarios.stores.mysql import OPTIONAL_SETTINGS, SETTINGS
+from splitbrain.harness.apps.scenarios.stores.mysql_activity import SYSTEM_DATABASES
+from splitbrain.harness.apps.scenarios.stores.mysql_table import Column, select_digest, select_image
 from tests.harness.mysql_restore_fixtures import (
     ACCEPTED,
     ADDRESS,

@@ -1,8 +1,8 @@
 """What keeps the old PostgreSQL database during a load."""
 
-from splitbrain.harness.recording.state import postgres_dump
-from splitbrain.harness.recording.state.postgres_inventory import BUILT_IN, Entry, list_destroyed, list_omitted
-from splitbrain.harness.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state import postgres_dump
+from splitbrain.harness.apps.recording.state.postgres_inventory import BUILT_IN, Entry, list_destroyed, list_omitted
+from splitbrain.harness.apps.recording.state.programs import Exit
 from tests.harness import postgres_restore_fixtures
 
 db, load = postgres_restore_fixtures.db, postgres_restore_fixtures.load

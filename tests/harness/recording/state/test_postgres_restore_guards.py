@@ -8,14 +8,14 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from splitbrain.harness.recording.state import postgres
-from splitbrain.harness.recording.state.postgres_dump import CLOSED
-from splitbrain.harness.recording.state.postgres_script import EMPTY_SEARCH_PATH, prepare_lines
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.recording.state.sql_dump import DumpError, Load
-from splitbrain.harness.recording.state.sql_server import Blocked, Conflict, Rejected
-from splitbrain.harness.scenarios.stores.postgres import DATABASES
+from splitbrain.harness.apps.recording.state import postgres
+from splitbrain.harness.apps.recording.state.postgres_dump import CLOSED
+from splitbrain.harness.apps.recording.state.postgres_script import EMPTY_SEARCH_PATH, prepare_lines
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.sql_dump import DumpError, Load
+from splitbrain.harness.apps.recording.state.sql_server import Blocked, Conflict, Rejected
+from splitbrain.harness.apps.scenarios.stores.postgres import DATABASES
 from tests.harness.postgres_restore_fixtures import BLOCKS, DOWN, IDS, ITEM, NEW, OLD, OLD_DIGEST, db, load, restore
 from tests.harness.scripted_sql import catch, in_turn
 

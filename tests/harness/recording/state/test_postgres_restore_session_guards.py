@@ -9,15 +9,15 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from splitbrain.harness.recording.state import postgres, postgres_catalog, postgres_dump
-from splitbrain.harness.recording.state.postgres_dump import CLOSED, PostgresDumper
-from splitbrain.harness.recording.state.postgres_script import prepare_lines, quote_text
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.sql_dump import DumpError
-from splitbrain.harness.recording.state.sql_server import COPY_TIMEOUT_S
-from splitbrain.harness.scenarios.queries import Server
-from splitbrain.harness.scenarios.stores.postgres import DATABASES
-from splitbrain.harness.scenarios.stores.postgres_database import IMAGE, SETTINGS
+from splitbrain.harness.apps.recording.state import postgres, postgres_catalog, postgres_dump
+from splitbrain.harness.apps.recording.state.postgres_dump import CLOSED, PostgresDumper
+from splitbrain.harness.apps.recording.state.postgres_script import prepare_lines, quote_text
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.sql_dump import DumpError
+from splitbrain.harness.apps.recording.state.sql_server import COPY_TIMEOUT_S
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.apps.scenarios.stores.postgres import DATABASES
+from splitbrain.harness.apps.scenarios.stores.postgres_database import IMAGE, SETTINGS
 from tests.harness.postgres_restore_fixtures import ADDRESS, BLOCKS, IDS, ITEM, NEW, OLD, OLD_DIGEST, db, load, restore
 from tests.harness.scripted_sql import catch, in_turn
 

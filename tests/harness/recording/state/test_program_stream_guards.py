@@ -8,11 +8,11 @@ from unittest.mock import MagicMock, call
 import pytest
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.exec_command import CHUNK
-from splitbrain.harness.clusters.docker.helper import FrameParser
-from splitbrain.harness.recording.state import programs
-from splitbrain.harness.recording.state.files_helper import Channel
-from splitbrain.harness.recording.state.programs import Exit, run_in_container
+from splitbrain.harness.apps.recording.state import programs
+from splitbrain.harness.apps.recording.state.files_helper import Channel
+from splitbrain.harness.apps.recording.state.programs import Exit, run_in_container
+from splitbrain.harness.clusters.docker.engine.exec_command import CHUNK
+from splitbrain.harness.clusters.docker.engine.helper import FrameParser
 
 OUT, ERR = 1, 2
 

@@ -9,7 +9,7 @@ import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
-from splitbrain.harness.clusters.docker import project_health
+from splitbrain.harness.clusters.docker.cleanup import project_health
 from splitbrain.harness.core.events.cluster import LeftBroken
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.report.brief import format_brief

@@ -7,18 +7,18 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker.host_paths import find_host_path
-from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
+from splitbrain.harness.apps.recording.state import files, files_agent, files_helper, files_servers, journal, sqlite
+from splitbrain.harness.apps.recording.state.files_helper import Helper
+from splitbrain.harness.apps.recording.state.files_roots import Root, choose_roots, find_source, list_changes, list_servers, list_unrestored
+from splitbrain.harness.apps.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.apps.recording.state.last_restore import LastRestore, restore_and_restart
+from splitbrain.harness.apps.recording.state.ownership import ANONYMOUS
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.scenarios.stores.discovery import Unseen
+from splitbrain.harness.clusters.docker.engine.host_paths import find_host_path
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import files, files_agent, files_helper, files_servers, journal, sqlite
-from splitbrain.harness.recording.state.files_helper import Helper
-from splitbrain.harness.recording.state.files_roots import Root, choose_roots, find_source, list_changes, list_servers, list_unrestored
-from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
-from splitbrain.harness.recording.state.last_restore import LastRestore, restore_and_restart
-from splitbrain.harness.recording.state.ownership import ANONYMOUS
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.scenarios.stores.discovery import Unseen
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.steps.templates import StepError
 from tests.harness.memory_docker import LABELS, bind, tmpfs, volume
 from tests.harness.project_restore_fixtures import ADDED, KAFKA, MODIFIED, UNTOUCHED, build_tree, dead_run, docker, halt, shop
 from tests.harness.scripted_sql import catch

@@ -13,15 +13,15 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import journal, project, retrying, sql, sql_dump, sqlite_agent
+from splitbrain.harness.apps.recording.state.journal import Journal, Manifest
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS, RestoreError
+from splitbrain.harness.apps.recording.state.sql_dump import DumpError
+from splitbrain.harness.apps.recording.state.sql_server import Blocked
+from splitbrain.harness.apps.scenarios.stores.discovery import OUTSIDE, Opened, Unseen
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import journal, project, retrying, sql, sql_dump, sqlite_agent
-from splitbrain.harness.recording.state.journal import Journal, Manifest
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError
-from splitbrain.harness.recording.state.sql_dump import DumpError
-from splitbrain.harness.recording.state.sql_server import Blocked
-from splitbrain.harness.scenarios.stores.discovery import OUTSIDE, Opened, Unseen
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.steps.templates import StepError
 from tests.harness.memory_sql import Connection, Database
 from tests.harness.project_restore_fixtures import UNTOUCHED, docker, shop
 from tests.harness.scripted_sql import catch
@@ -41,7 +41,7 @@ def read_refusal(function, *arguments):
     ("kind", "module"), [("postgres", "postgres"), ("mariadb", "mysql"), ("redis", "redis"), ("mongodb", "mongodb"), ("files", "files")]
 )
 def test_each_kind_in_a_manifest_has_its_module(kind, module):
-    assert project.import_kind(kind) is importlib.import_module(f"splitbrain.harness.recording.state.{module}")
+    assert project.import_kind(kind) is importlib.import_module(f"splitbrain.harness.apps.recording.state.{module}")
 
 
 def test_only_containers_are_restored():

@@ -11,18 +11,18 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker.engine import run_labels
-from splitbrain.harness.clusters.docker.helper import UNCONFINED
-from splitbrain.harness.clusters.docker.labels import PROJECT
+from splitbrain.harness.apps.recording.state import files_helper, files_roots, healing, journal, ownership, sqlite_agent, versions
+from splitbrain.harness.apps.recording.state.files_helper import Helper, build_command
+from splitbrain.harness.apps.recording.state.files_roots import NOT_DATA, Root, choose_roots, is_used_by, list_changes, list_unrestored
+from splitbrain.harness.apps.recording.state.last_restore import LastRestore, restore_and_restart
+from splitbrain.harness.apps.recording.state.ownership import Mount, has_generated_name
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.versions import Archive, Versions
+from splitbrain.harness.clusters.docker.engine.engine import run_labels
+from splitbrain.harness.clusters.docker.engine.helper import UNCONFINED
+from splitbrain.harness.clusters.docker.engine.labels import PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.recording.state import files_helper, files_roots, healing, journal, ownership, sqlite_agent, versions
-from splitbrain.harness.recording.state.files_helper import Helper, build_command
-from splitbrain.harness.recording.state.files_roots import NOT_DATA, Root, choose_roots, is_used_by, list_changes, list_unrestored
-from splitbrain.harness.recording.state.last_restore import LastRestore, restore_and_restart
-from splitbrain.harness.recording.state.ownership import Mount, has_generated_name
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.recording.state.versions import Archive, Versions
 from tests.harness.memory_docker import bind, tmpfs, volume
 from tests.harness.project_restore_fixtures import ADDED, KAFKA, UNTOUCHED, dead_run, docker, halt
 from tests.harness.scripted_sql import catch

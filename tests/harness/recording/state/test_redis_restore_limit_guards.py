@@ -8,13 +8,13 @@ from unittest.mock import MagicMock
 import pytest
 import redis
 
+from splitbrain.harness.apps.recording.state import redis as restoring
+from splitbrain.harness.apps.recording.state import redis_copy
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.redis_definitions import read_definitions
+from splitbrain.harness.apps.recording.state.redis_server import pair_up, read_max_bytes, read_time
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS, Site
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import redis as restoring
-from splitbrain.harness.recording.state import redis_copy
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.redis_definitions import read_definitions
-from splitbrain.harness.recording.state.redis_server import pair_up, read_max_bytes, read_time
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, Site
 from tests.harness.memory_redis import Value
 from tests.harness.redis_restore_fixtures import KEYS, NOW, cache, refuse
 from tests.harness.scripted_sql import catch

@@ -15,12 +15,12 @@ import tarfile
 
 import pytest
 
-from splitbrain.harness.clusters.docker.helper import FrameParser
+from splitbrain.harness.apps.recording.state.files import FilesRecovery, FilesState
+from splitbrain.harness.apps.recording.state.files_helper import Channel, build_command
+from splitbrain.harness.apps.recording.state.files_roots import NOT_DATA, Root
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.clusters.docker.engine.helper import FrameParser
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.files import FilesRecovery, FilesState
-from splitbrain.harness.recording.state.files_helper import Channel, build_command
-from splitbrain.harness.recording.state.files_roots import NOT_DATA, Root
-from splitbrain.harness.recording.state.restorable import RestoreError
 from testkit.url_servers import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the agent runs on Linux")

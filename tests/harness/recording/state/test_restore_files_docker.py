@@ -7,11 +7,11 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
-from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.apps.recording.state.project import ProjectState
+from splitbrain.harness.apps.scenarios.attaching import open_application
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.recording.state.project import ProjectState
-from splitbrain.harness.scenarios.attaching import open_application
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, list_containers, run_docker, start_project
 from testkit.url_servers import wait_until

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
+from splitbrain.harness.apps.recording.state import files_roots, ownership
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.recording.state import files_roots, ownership
 
 
 def describe_container(*mounts, command="web", asked=()):

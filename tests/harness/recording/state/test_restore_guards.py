@@ -9,14 +9,14 @@ from unittest.mock import AsyncMock, MagicMock, create_autospec
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import healing, journal, project, retrying
+from splitbrain.harness.apps.recording.state.journal import Journal, Manifest, Part
+from splitbrain.harness.apps.recording.state.last_restore import restore_parts
+from splitbrain.harness.apps.recording.state.restorable import Restorable, RestoreError
+from splitbrain.harness.apps.scenarios.containers import ContainerApplication
+from splitbrain.harness.apps.scenarios.stores.discovery import OUTSIDE, Opened
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.recording.state import healing, journal, project, retrying
-from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
-from splitbrain.harness.recording.state.last_restore import restore_parts
-from splitbrain.harness.recording.state.restorable import Restorable, RestoreError
-from splitbrain.harness.scenarios.containers import ContainerApplication
-from splitbrain.harness.scenarios.stores.discovery import OUTSIDE, Opened
 from tests.harness.loopback_containers import build_container
 
 MANIFEST = Manifest({"db": "id-1"}, (), [Part("postgres", "db")], 0.0)

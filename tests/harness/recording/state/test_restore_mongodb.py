@@ -10,12 +10,12 @@ import bson
 import pymongo
 import pytest
 
-from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.apps.recording.state import mongodb as restoring
+from splitbrain.harness.apps.recording.state.restorable import RestoreError, Site
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.clusters.install.recipes import local_programs
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.recipe import Recipe
-from splitbrain.harness.recording.state import mongodb as restoring
-from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.scenarios.queries import Server
 from tests.harness.mongod import ROOT, running  # noqa: F401
 from tests.targets.loopback_nodes import needs_micromamba
 

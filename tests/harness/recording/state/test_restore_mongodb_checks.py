@@ -8,7 +8,7 @@ from splitbrain.harness.core.errors import SetupError
 
 pytest.importorskip("pymongo")
 
-from splitbrain.harness.recording.state.mongodb_server import ACTIONS, check_server
+from splitbrain.harness.apps.recording.state.mongodb_server import ACTIONS, check_server
 
 
 def check(actions=None, database="", replicas=()):

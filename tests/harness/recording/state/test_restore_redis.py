@@ -12,15 +12,15 @@ import time
 import pytest
 import redis
 
+from splitbrain.harness.apps.recording.state import redis as restoring
+from splitbrain.harness.apps.recording.state import redis_copy
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.restorable import RestoreError, Site
+from splitbrain.harness.apps.recording.state.versions import Versions
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.apps.scenarios.stores.redis import Link
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import redis as restoring
-from splitbrain.harness.recording.state import redis_copy
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.restorable import RestoreError, Site
-from splitbrain.harness.recording.state.versions import Versions
-from splitbrain.harness.scenarios.queries import Server
-from splitbrain.harness.scenarios.stores.redis import Link
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.steps.templates import StepError
 from testkit.url_servers import wait_until
 from tests.targets.loopback_nodes import needs_micromamba
 from tests.targets.store_servers import fetch_program, start_redis, start_redis_replica

@@ -5,10 +5,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.recording.state import postgres, redis
-from splitbrain.harness.recording.state.postgres_catalog import Layout
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.recording.state.timeline import TableId
+from splitbrain.harness.apps.recording.state import postgres, redis
+from splitbrain.harness.apps.recording.state.postgres_catalog import Layout
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.timeline import TableId
 
 KEY = (0, b"session")
 

@@ -5,10 +5,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.recording.state import server_settings
-from splitbrain.harness.recording.state.server_settings import SettingsWatch
-from splitbrain.harness.scenarios import queries
-from splitbrain.harness.scenarios.stores.redis import Link
+from splitbrain.harness.apps.recording.state import server_settings
+from splitbrain.harness.apps.recording.state.server_settings import SettingsWatch
+from splitbrain.harness.apps.scenarios import queries
+from splitbrain.harness.apps.scenarios.stores.redis import Link
 from testkit import servers
 from tests.harness.project_restore_fixtures import docker, shop
 

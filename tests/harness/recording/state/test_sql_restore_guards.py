@@ -6,14 +6,14 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import sql, sql_dump, sql_recovery, sql_rows_recovery
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS
+from splitbrain.harness.apps.recording.state.sql_dump import DumpError
+from splitbrain.harness.apps.recording.state.sql_recovery import SqlRecovery
+from splitbrain.harness.apps.recording.state.sql_server import Blocked, Conflict, Refusal
+from splitbrain.harness.apps.recording.state.timeline import TableId
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import sql, sql_dump, sql_recovery, sql_rows_recovery
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS
-from splitbrain.harness.recording.state.sql_dump import DumpError
-from splitbrain.harness.recording.state.sql_recovery import SqlRecovery
-from splitbrain.harness.recording.state.sql_server import Blocked, Conflict, Refusal
-from splitbrain.harness.recording.state.timeline import TableId
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.steps.templates import StepError
 from tests.harness.memory_sql import Database
 from tests.harness.scripted_sql import catch
 from tests.harness.sql_restore_fixtures import ITEM, SHOP, clock, db

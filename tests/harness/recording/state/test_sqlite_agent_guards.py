@@ -11,8 +11,8 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.recording.state import sqlite_agent
-from splitbrain.harness.recording.state.sqlite_agent import apply_patch, make_patch, split_blocks
+from splitbrain.harness.apps.recording.state import sqlite_agent
+from splitbrain.harness.apps.recording.state.sqlite_agent import apply_patch, make_patch, split_blocks
 from tests.harness.threaded_agent import replace_module, serve_in_thread
 
 BLOCK = 16_384

@@ -5,9 +5,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.recording.state import sqlite
-from splitbrain.harness.recording.state.sqlite import SqliteState
-from splitbrain.harness.recording.state.sqlite_agent import BLOCK_BYTES, apply_patch, make_patch
+from splitbrain.harness.apps.recording.state import sqlite
+from splitbrain.harness.apps.recording.state.sqlite import SqliteState
+from splitbrain.harness.apps.recording.state.sqlite_agent import BLOCK_BYTES, apply_patch, make_patch
 from tests.harness.scripted_sql import catch
 
 A, B, C = (letter * BLOCK_BYTES for letter in (b"a", b"b", b"c"))

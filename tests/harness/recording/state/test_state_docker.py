@@ -14,11 +14,11 @@ from collections import Counter
 import psycopg
 import pytest
 
+from splitbrain.harness.apps.recording.state import journal, postgres, sql
+from splitbrain.harness.apps.recording.state.project import ProjectState
+from splitbrain.harness.apps.scenarios.attaching import open_application
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.recording.state import journal, postgres, sql
-from splitbrain.harness.recording.state.project import ProjectState
-from splitbrain.harness.scenarios.attaching import open_application
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.market import FOLDER, describe_state, list_containers, run_docker, start_project
 

@@ -7,11 +7,11 @@ import time
 import pymysql
 import pytest
 
-from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.apps.recording.state import mysql, mysql_limited, sql
+from splitbrain.harness.apps.scenarios.stores.discovery import locate_server
+from splitbrain.harness.apps.scenarios.stores.mysql_logins import Login, list_application_logins
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import mysql, mysql_limited, sql
-from splitbrain.harness.scenarios.stores.discovery import locate_server
-from splitbrain.harness.scenarios.stores.mysql_logins import Login, list_application_logins
 from testkit import servers
 from testkit.sql_states import build_site, check_jumps
 from tests.harness import restored_servers

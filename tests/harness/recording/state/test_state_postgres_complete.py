@@ -10,8 +10,8 @@ import signal
 import psycopg
 import pytest
 
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.restorable import RestoreError
 from testkit.sql_changes import connect
 from tests.harness import restored_servers
 

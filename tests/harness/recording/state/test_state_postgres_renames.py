@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
 from tests.harness import restored_servers
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.parametrize("address", ["postgres"], indirect=True)]

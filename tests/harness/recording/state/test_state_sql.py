@@ -10,11 +10,11 @@ from functools import partial
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import sql
+from splitbrain.harness.apps.recording.state.project import call_patiently
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.scenarios.stores import ledger, mysql_table, postgres_database
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import sql
-from splitbrain.harness.recording.state.project import call_patiently
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.scenarios.stores import ledger, mysql_table, postgres_database
 from testkit import servers
 from testkit.sql_changes import connect, count_rows, kill_mysql_sessions
 from testkit.sql_states import build_site, check_jumps, run_client

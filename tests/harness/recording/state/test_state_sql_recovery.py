@@ -11,11 +11,11 @@ from functools import partial
 
 import pytest
 
+from splitbrain.harness.apps.recording.state import sql
+from splitbrain.harness.apps.recording.state.programs import Exit
+from splitbrain.harness.apps.recording.state.project import call_patiently
+from splitbrain.harness.apps.recording.state.restorable import INSTRUCTIONS, RestoreError
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state import sql
-from splitbrain.harness.recording.state.programs import Exit
-from splitbrain.harness.recording.state.project import call_patiently
-from splitbrain.harness.recording.state.restorable import INSTRUCTIONS, RestoreError
 from testkit import servers
 from testkit.sql_changes import connect
 from testkit.sql_migrations import RandomSuite

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.recording.state.restorable import RestoreError
-from splitbrain.harness.recording.state.timeline import BATCH_ROWS, MODULUS, TableId, Timeline, list_images, split_batches, write_copy
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state.timeline import BATCH_ROWS, MODULUS, TableId, Timeline, list_images, split_batches, write_copy
 
 ORDERS, USERS, NEW = (TableId("shop", name, "") for name in ("orders", "users", "new"))
 ROWS = {USERS: [b"ann"], ORDERS: [b"a", b"b", b"b"]}

@@ -7,14 +7,14 @@ from types import SimpleNamespace
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import Indefinite
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.planning.setup import Setup

@@ -7,12 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters.attached.run_data import tidy_cluster
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.decisions.system_files import FileTarget
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.applications.database_probe import DatabaseProbe
 from splitbrain.harness.run.planning.setup import Setup

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.clients.client_restarts import ClientRestarts
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.targets.redis import topology

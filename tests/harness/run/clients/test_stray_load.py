@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.check.checking import check_case
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.rules.stray_load import STRAY_LOAD
-from splitbrain.harness.clusters.docker import arrivals as counters
+from splitbrain.harness.clusters.docker.network import arrivals as counters
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.run.clients.stray_load import SAMPLE_EVERY_NS, StrayLoadWatch
 from testkit.harness.stored_runs import write_stored_run

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.run.crashes import names as naming
-from splitbrain.harness.run.crashes.edges import Padder, Record, list_edge_tears, list_records
-from splitbrain.harness.run.crashes.names import Family, Names, belongs_to_glob, generalize_path
 from splitbrain.harness.store.crashes import Aim, Crash
+from splitbrain.harness.sweeps.crashes import names as naming
+from splitbrain.harness.sweeps.crashes.edges import Padder, Record, list_edge_tears, list_records
+from splitbrain.harness.sweeps.crashes.names import Family, Names, belongs_to_glob, generalize_path
 from tests.harness.recorded_calls import RUN_ID, make_call, make_pattern, record
 
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from splitbrain.harness.run.crashes.gaps import Gap, Planned
-from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
-from splitbrain.harness.run.crashes.names import Names
-from splitbrain.harness.run.crashes.recoveries import Recoveries, Window
-from splitbrain.harness.run.crashes.trail import Step, Trail, are_related
 from splitbrain.harness.store.crashes import Aim, Crash
+from splitbrain.harness.sweeps.crashes.gaps import Gap, Planned
+from splitbrain.harness.sweeps.crashes.learning import PointLearner, measure_wait
+from splitbrain.harness.sweeps.crashes.names import Names
+from splitbrain.harness.sweeps.crashes.recoveries import Recoveries, Window
+from splitbrain.harness.sweeps.crashes.trail import Step, Trail, are_related
 from tests.harness.recorded_calls import APPEND, RUN_ID, make_call, make_pattern, record
 
 

@@ -8,20 +8,20 @@ from unittest.mock import AsyncMock, MagicMock
 import msgspec
 import pytest
 
-from splitbrain.harness.check.crash_sweep import check_sweep
 from splitbrain.harness.compiled.policy import NotCompiled
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.fault import Outcome
-from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Verdict
-from splitbrain.harness.run.crashes import checks, runner
-from splitbrain.harness.run.crashes.campaign import Campaign
-from splitbrain.harness.run.crashes.outcome import CrashOutcome, explain_miss, explain_other_state
+from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason, Verdict
 from splitbrain.harness.store.crashes import NOT_INJECTED, NOT_PRODUCED, Aim, Crash, Finding, SweepLog, SweepResult, SweepSettings
 from splitbrain.harness.store.kinds import SWEEP_FILE
 from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.sweeps.crashes import checks, runner
+from splitbrain.harness.sweeps.crashes.campaign import Campaign
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome, explain_miss, explain_other_state
+from splitbrain.harness.sweeps.verdict import check_sweep
 from tests.harness.failed_sweep import decide_verdict
 
 READS_BEGAN = 100

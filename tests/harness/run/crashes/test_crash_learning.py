@@ -9,21 +9,11 @@ from random import Random
 import msgspec
 import pytest
 
-from splitbrain.harness.check.crash_sweep import convert_sweep
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed, Sweep
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import Call, CallPattern, translate_glob
-from splitbrain.harness.core.sweep import Coverage, Missed, Sweep
-from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.experiments import crash_sweep
-from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, group_failures
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.crashes.edges import list_edge_tears
-from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
-from splitbrain.harness.run.crashes.names import Names, belongs_to_glob, generalize_path
-from splitbrain.harness.run.crashes.planning import Planner
-from splitbrain.harness.run.crashes.runner import CrashOutcome
-from splitbrain.harness.run.crashes.trail import Trail
-from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import (
     INCONCLUSIVE,
     NOT_INJECTED,
@@ -36,6 +26,16 @@ from splitbrain.harness.store.crashes import (
     SweepSettings,
     read_crash,
 )
+from splitbrain.harness.sweeps import runs as crash_sweep
+from splitbrain.harness.sweeps.crashes.edges import list_edge_tears
+from splitbrain.harness.sweeps.crashes.learning import PointLearner, measure_wait
+from splitbrain.harness.sweeps.crashes.names import Names, belongs_to_glob, generalize_path
+from splitbrain.harness.sweeps.crashes.planning import Planner
+from splitbrain.harness.sweeps.crashes.runner import CrashOutcome
+from splitbrain.harness.sweeps.crashes.trail import Trail
+from splitbrain.harness.sweeps.crashes.watch import CallWatch
+from splitbrain.harness.sweeps.runs import _make_finding, _merge_repeated, group_failures
+from splitbrain.harness.sweeps.verdict import convert_sweep
 from tests.harness.failed_sweep import decide_verdict
 
 RUN_ID = "abcdef"

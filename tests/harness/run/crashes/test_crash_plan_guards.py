@@ -6,14 +6,14 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.core.sweep import Case
-from splitbrain.harness.core.verdict import Verdict
-from splitbrain.harness.run.crashes.names import Family
-from splitbrain.harness.run.crashes.outcome import CrashOutcome
-from splitbrain.harness.run.crashes.planning import Planner
-from splitbrain.harness.run.crashes.watch import CallWatch
+from splitbrain.harness.core.decisions.sweep import Case
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.crashes import FAULTS, Aim, Crash, SweepSettings
 from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.sweeps.crashes.names import Family
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
+from splitbrain.harness.sweeps.crashes.planning import Planner
+from splitbrain.harness.sweeps.crashes.watch import CallWatch
 from tests.harness.recorded_calls import APPEND, RUN_ID, make_pattern, record
 
 WRITE, SYNC, UNLINK = map(make_pattern, [*APPEND, "unlink old"])

@@ -8,19 +8,19 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.sweep import Case, Sweep
 from splitbrain.harness.core.protocols.points import Call, CallPattern
-from splitbrain.harness.core.sweep import Case, Sweep
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
-from splitbrain.harness.run.crashes.campaign import OCCURRENCES_FOR_A_STATE, Campaign
-from splitbrain.harness.run.crashes.edges import Padder
-from splitbrain.harness.run.crashes.learning import PointLearner
-from splitbrain.harness.run.crashes.names import Names
-from splitbrain.harness.run.crashes.outcome import CrashOutcome
-from splitbrain.harness.run.crashes.planning import PATIENCE, Planner
-from splitbrain.harness.run.crashes.trail import follow_calls
-from splitbrain.harness.run.crashes.watch import CallWatch
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.crashes import FAULTS, INCONCLUSIVE, NOT_INJECTED, NOT_PRODUCED, Aim, Crash, SweepSettings
 from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.sweeps.crashes.campaign import OCCURRENCES_FOR_A_STATE, Campaign
+from splitbrain.harness.sweeps.crashes.edges import Padder
+from splitbrain.harness.sweeps.crashes.learning import PointLearner
+from splitbrain.harness.sweeps.crashes.names import Names
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
+from splitbrain.harness.sweeps.crashes.planning import PATIENCE, Planner
+from splitbrain.harness.sweeps.crashes.trail import follow_calls
+from splitbrain.harness.sweeps.crashes.watch import CallWatch
 
 RUN_ID = "abcdef"
 WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")

@@ -8,18 +8,10 @@ from unittest.mock import AsyncMock, MagicMock
 import msgspec
 import pytest
 
+from splitbrain.harness.core.decisions.sweep import Case
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import UNTRACED, Call
-from splitbrain.harness.core.sweep import Case
-from splitbrain.harness.experiments import crash_sweep
-from splitbrain.harness.run.crashes import loads, scene
-from splitbrain.harness.run.crashes import session as sessions
-from splitbrain.harness.run.crashes.checks import describe_effect
-from splitbrain.harness.run.crashes.coverage import describe_load
-from splitbrain.harness.run.crashes.outcome import CrashOutcome
-from splitbrain.harness.run.crashes.planning import Planner
-from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
@@ -29,6 +21,14 @@ from splitbrain.harness.store.crashes import (
     Scene,
     SweepSettings,
 )
+from splitbrain.harness.sweeps import runs
+from splitbrain.harness.sweeps.crashes import loads, scene
+from splitbrain.harness.sweeps.crashes import session as sessions
+from splitbrain.harness.sweeps.crashes.checks import describe_effect
+from splitbrain.harness.sweeps.crashes.coverage import describe_load
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
+from splitbrain.harness.sweeps.crashes.planning import Planner
+from splitbrain.harness.sweeps.crashes.watch import CallWatch
 from tests.harness.failed_sweep import CUT, FAILURE, SYNC, WRITE, sweep
 from tests.harness.recorded_calls import hit
 
@@ -252,7 +252,7 @@ def test_a_finding_is_described_by_the_run_that_confirmed_it(sweep, tmp_path):
         ["a note", "another"],
         1,
     )
-    assert (sweep.report, sweep.code) == (crash_sweep.make_report.return_value, 0)
+    assert (sweep.report, sweep.code) == (runs.make_report.return_value, 0)
 
 
 def test_a_finding_that_was_confirmed_during_the_sweep_is_not_run_again(sweep):
@@ -291,7 +291,7 @@ def test_a_sweep_without_an_anomaly_is_valid_only_if_its_run_has_finished(sweep)
 @pytest.mark.parametrize(("during", "groups"), [("shutdown", 1), ("first start", 2)])
 def test_a_failure_of_the_first_start_is_another_finding_than_one_that_loses_data(during, groups):
     other = msgspec.structs.replace(FAILURE, crash=msgspec.structs.replace(CUT, during=during))
-    assert len(crash_sweep.group_failures([FAILURE, other, msgspec.structs.replace(other, history="histories/2.jsonl")])) == groups
+    assert len(runs.group_failures([FAILURE, other, msgspec.structs.replace(other, history="histories/2.jsonl")])) == groups
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import Outcome
-from splitbrain.harness.run.crashes.outcome import is_missed_as
-from splitbrain.harness.run.crashes.runner import CrashOutcome, CrashRunner
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.store.crashes import NOT_INJECTED, Crash
+from splitbrain.harness.sweeps.crashes.outcome import is_missed_as
+from splitbrain.harness.sweeps.crashes.runner import CrashOutcome, CrashRunner
 
 
 def returning(value):

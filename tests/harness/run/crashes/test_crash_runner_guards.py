@@ -11,14 +11,14 @@ import pytest
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.run.crashes import runner as crashing
-from splitbrain.harness.run.crashes.outcome import CrashOutcome
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import Aim, Crash, LastCall
+from splitbrain.harness.sweeps.crashes import runner as crashing
+from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
 from tests.harness.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, FakeSession, World, judge
 from tests.harness.recorded_calls import make_call
 

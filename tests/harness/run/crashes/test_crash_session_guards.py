@@ -15,14 +15,14 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.points import DETAILS, FILE_CALLS, UNTRACED, list_point_effects
-from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
-from splitbrain.harness.run.crashes import checks, loads
-from splitbrain.harness.run.crashes import session as sessions
-from splitbrain.harness.run.crashes.coverage import classify_op, describe_load
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.run.load.driver import SLACK_S
 from splitbrain.harness.run.planning.crash_needs import explain_unpromised, get_effect, list_crash_effects
 from splitbrain.harness.run.recovery.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
 from splitbrain.harness.store.crashes import Crash
+from splitbrain.harness.sweeps.crashes import checks, loads
+from splitbrain.harness.sweeps.crashes import session as sessions
+from splitbrain.harness.sweeps.crashes.coverage import classify_op, describe_load
 
 PATH = Path("histories/1.jsonl")
 

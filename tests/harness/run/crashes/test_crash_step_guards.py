@@ -11,14 +11,14 @@ from splitbrain.harness.core.events.exits import StartFailed
 from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import RunLost, Warned
-from splitbrain.harness.core.protocols.fault import Outcome
+from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.run.crashes import runner as crashing
-from splitbrain.harness.run.crashes import single
 from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, SCENE_FILE, Aim, Crash
+from splitbrain.harness.sweeps.crashes import runner as crashing
+from splitbrain.harness.sweeps.crashes import single
 from tests.harness.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, World
 
 

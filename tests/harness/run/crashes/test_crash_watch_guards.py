@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.run.crashes import scene
-from splitbrain.harness.run.crashes.watch import CallWatch
 from splitbrain.harness.store.crashes import Aim, Crash, Scene
+from splitbrain.harness.sweeps.crashes import scene
+from splitbrain.harness.sweeps.crashes.watch import CallWatch
 from tests.harness.recorded_calls import APPEND, RUN_ID, hit, make_pattern, record
 
 WRITE, SYNC = map(make_pattern, APPEND)

@@ -1,6 +1,6 @@
 """A sweep tries its cases cheapest first, and accounts for every one."""
 
-from splitbrain.harness.core.sweep import Case, Coverage, Missed, Sweep
+from splitbrain.harness.core.decisions.sweep import Case, Coverage, Missed, Sweep
 
 
 async def test_cheap_cases_go_first_and_optional_ones_last():

@@ -5,16 +5,16 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from splitbrain.harness.check import crash_sweep
-from splitbrain.harness.check.crash_sweep import check_sweep, convert_sweep
-from splitbrain.harness.core import sweep as sweeping
+from splitbrain.harness.core.decisions import sweep as sweeping
+from splitbrain.harness.core.decisions.sweep import Case, Coverage, Missed, Sweep
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.sweep import Case, Coverage, Missed, Sweep
-from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
-from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
+from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided, select_commonest
+from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.crashes import Finding, SweepResult
 from splitbrain.harness.store.kinds import CRASH_SWEEP, SWEEP_FILE
 from splitbrain.harness.store.results import Results
+from splitbrain.harness.sweeps import verdict
+from splitbrain.harness.sweeps.verdict import check_sweep, convert_sweep
 from testkit.harness.stored_events import to_pair
 
 
@@ -132,9 +132,9 @@ def test_the_bugs_of_a_sweep_are_its_anomalies(tmp_path):
 
 
 def test_the_settings_of_a_sweep_come_from_the_plan_of_its_run(tmp_path, monkeypatch):
-    monkeypatch.setattr(crash_sweep, "find_plan", lambda folder: folder / "plan.toml")
-    monkeypatch.setattr(crash_sweep, "read_plan", lambda path, of_run: SimpleNamespace(seed=7, path=path, of_run=of_run))
-    monkeypatch.setattr(crash_sweep, "summarize_settings", lambda plan: {"path": plan.path, "of_run": plan.of_run, "seconds": 60})
+    monkeypatch.setattr(verdict, "find_plan", lambda folder: folder / "plan.toml")
+    monkeypatch.setattr(verdict, "read_plan", lambda path, of_run: SimpleNamespace(seed=7, path=path, of_run=of_run))
+    monkeypatch.setattr(verdict, "summarize_settings", lambda plan: {"path": plan.path, "of_run": plan.of_run, "seconds": 60})
     store_sweep(tmp_path)
     results = check_sweep(tmp_path)
     assert (results.seed, results.tested) == (7, {"path": tmp_path / "plan.toml", "of_run": True, "seconds": 2.5})

@@ -9,7 +9,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.target_records import Limitations
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_INJECTED, NOT_PRODUCED, Crash
 from tests.harness.failed_sweep import decide_verdict
 from tests.harness.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner

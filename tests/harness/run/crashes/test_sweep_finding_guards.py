@@ -9,18 +9,18 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.inside import FAILED_ASSERTION
+from splitbrain.harness.core.decisions.sweep import Coverage, Missed
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.protocols.points import CallPattern
-from splitbrain.harness.core.rulings import decide
-from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.experiments import crash_sweep
-from splitbrain.harness.experiments.crash_sweep import SweepRun, group_failures
+from splitbrain.harness.core.verdicts.rulings import decide
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.crashes import LOG_FILE, Covered, Crash, Failure, Finding, SweepLog, SweepSettings
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.sweeps import runs
+from splitbrain.harness.sweeps.runs import SweepRun, group_failures
 from tests.harness.failed_sweep import decide_verdict, sweep
 
 __all__ = ["sweep"]  # a fixture
@@ -283,22 +283,22 @@ def test_a_confirming_run_is_quiet_and_its_error_is_noted(sweep, monkeypatch):
         assert (plan.target, quiet) == ("store", True)
         return SimpleNamespace(exit_code=EXIT_USAGE, results=None, error="no port", folder=Path("failed"))
 
-    monkeypatch.setattr(crash_sweep, "run_plan", run_plan)
+    monkeypatch.setattr(runs, "run_plan", run_plan)
     store_failures(sweep, fail(CUT))
     assert sweep.check().notes == ["6 of 6 confirming runs had no verdict: no port (see failed)"]
 
 
 def test_the_result_has_what_was_covered_and_how_long_it_took(sweep, monkeypatch):
     clock = iter([100.0, 112.34])
-    monkeypatch.setattr(crash_sweep, "time", SimpleNamespace(monotonic=clock.__next__, strftime=lambda *_: "then", gmtime=tuple))
+    monkeypatch.setattr(runs, "time", SimpleNamespace(monotonic=clock.__next__, strftime=lambda *_: "then", gmtime=tuple))
     store_failures(sweep)
     sweep.log.covered = Covered({"kill": 3})
     result = sweep.check()
     assert (result.valid, result.reason, result.seconds, result.covered) == (True, "", 12.3, Covered({"kill": 3}))
-    crash_sweep.check_sweep.assert_called_once_with(sweep.folder.parent)
-    crash_sweep.make_report.assert_called_once_with(crash_sweep.check_sweep.return_value)
+    runs.check_sweep.assert_called_once_with(sweep.folder.parent)
+    runs.make_report.assert_called_once_with(runs.check_sweep.return_value)
     sweep.report.format_summary.return_value, sweep.report.format_details.return_value = ["VALID"], ["details"]
-    folder, files = crash_sweep.write_files.call_args.args
+    folder, files = runs.write_files.call_args.args
     assert (folder, {name: make() for name, make in files.items()}) == (sweep.folder.parent, {"report.txt": "VALID\ndetails\n"})
 
 
@@ -319,7 +319,7 @@ def test_a_sweep_whose_process_was_interrupted_confirms_nothing_more(sweep):
 
 
 def test_a_sweep_without_a_log_gives_the_first_line_of_its_error(sweep, monkeypatch):
-    monkeypatch.setattr(crash_sweep, "RunEnd", lambda folder, results, code: SimpleNamespace(error=f"{folder.name} {code}\nmore\nhint"))
+    monkeypatch.setattr(runs, "RunEnd", lambda folder, results, code: SimpleNamespace(error=f"{folder.name} {code}\nmore\nhint"))
     sweep.log = None
     assert sweep.check(EXIT_USAGE).reasons == [Reason("cut-short", "the sweep was cut short", f"run {EXIT_USAGE}")]
 
@@ -327,7 +327,7 @@ def test_a_sweep_without_a_log_gives_the_first_line_of_its_error(sweep, monkeypa
 @pytest.mark.parametrize(("source", "place"), [("db.c:7", "db.c:7"), ("", "an unknown line")])
 def test_a_failed_assertion_leaves_the_verdict_of_a_sweep_open(sweep, monkeypatch, source, place):
     records = [SimpleNamespace(is_failure=False), SimpleNamespace(is_failure=True, source=source, message="sorted")]
-    monkeypatch.setattr(crash_sweep, "read_assertions", {sweep.folder: SimpleNamespace(records=records)}.get)
+    monkeypatch.setattr(runs, "read_assertions", {sweep.folder: SimpleNamespace(records=records)}.get)
     store_failures(sweep)
     detail = f"at {place}; {sweep.folder / ASSERTIONS_FILE} has the details"
     assert sweep.check().reasons == [Reason(FAILED_ASSERTION, 'the assertion "sorted" failed during the sweep', detail)]

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from splitbrain.harness.core.events.run import SweepProgress
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.run.crashes import campaign
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_PRODUCED, Crash, SweepSettings
+from splitbrain.harness.sweeps.crashes import campaign
 from tests.harness.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
 from tests.harness.recorded_calls import make_call
 

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from splitbrain.harness.core.events.faults import IdleLine
+from splitbrain.harness.core.nemesis.schedule import SERVED
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.schedule import SERVED
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.facts import FactWatchers
 from splitbrain.harness.run.load.faults import STORE_EVERY_NS, Faults, ScheduleRecord

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import yaml
 
-from splitbrain.harness.core.fix_steps import LOCK_KEY
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.verdicts.fix_steps import LOCK_KEY
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.run.overrides import documents, draft, project
 from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.store.plan import Plan

@@ -8,7 +8,7 @@ import time
 import uuid
 from pathlib import Path
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.compose.program import Compose
 from testkit.harness.copies import run_splitbrain
 
 LIMIT_S, RETRY_S = 120, 60

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
-from splitbrain.harness.core.fix_steps import format_unlock
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.verdicts.fix_steps import format_unlock
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.run.overrides import definitions
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
 from tests.harness.run.overrides.made_up_parts import make_part, write

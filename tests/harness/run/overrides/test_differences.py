@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from splitbrain.harness.core.fixes import Change
+from splitbrain.harness.core.verdicts.fixes import Change
 from splitbrain.harness.run.overrides import draft, project
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import SYNC, go_without_compose, make_part, write

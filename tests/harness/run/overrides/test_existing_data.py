@@ -9,10 +9,10 @@ import msgspec
 import pytest
 import yaml
 
-from splitbrain.harness.core.fix_steps import CONFIRMATION, STEPS_KEY, Step, format_steps
-from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.shared_data import SharedData
+from splitbrain.harness.core.records.shared_data import SharedData
+from splitbrain.harness.core.verdicts.fix_steps import CONFIRMATION, STEPS_KEY, Step, format_steps
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.store.plan import Plan

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compose, install, make_part, write

@@ -13,7 +13,7 @@ import pymysql
 import pytest
 import redis
 
-from splitbrain.harness.core.fix_steps import CONFIRMATION
+from splitbrain.harness.core.verdicts.fix_steps import CONFIRMATION
 from splitbrain.targets.mariadb.fixes import PERSISTED_SQL
 from testkit.harness.copies import use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason

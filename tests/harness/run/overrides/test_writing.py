@@ -13,8 +13,8 @@ import pytest
 import yaml
 
 from splitbrain.harness.cli.commands.run_command import run_and_report
-from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.secrets.written_secrets import has_written_secret
+from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.run.preparation.request import Request

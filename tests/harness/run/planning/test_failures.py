@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.harness.core.decisions.node_roles import Topology
 from splitbrain.harness.core.failures import FAILURES
-from splitbrain.harness.core.node_roles import Topology
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan

@@ -8,11 +8,11 @@ import pytest
 from splitbrain.harness.cli.commands.run_command import run_and_report
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.experiments.crash_sweep import SweepRun
 from splitbrain.harness.experiments.search.workloads import switch_workload
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.crashes import SweepSettings
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.sweeps.runs import SweepRun
 
 
 @pytest.mark.parametrize(

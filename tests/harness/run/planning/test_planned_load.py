@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.clusters.survey.client_site import site_at_addresses
 from splitbrain.harness.core.generators import limit
 from splitbrain.harness.core.generators.simulate import perfect, simulate
 from splitbrain.harness.run.planning.setup import set_up

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.run.planning.default_load import settle_load_style
 from splitbrain.harness.run.planning.row_reads import imply_row_options, needs_side_readers, promises_current_reads
 from splitbrain.harness.store.admission import Admission

@@ -13,11 +13,11 @@ import pytest
 
 from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.clusters import admission
 from splitbrain.harness.clusters.attached.run_data import remove_run_data
-from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.kubernetes.pods import Pod
+from splitbrain.harness.clusters.survey import admission
+from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.clusters.url import session
 from splitbrain.harness.core.errors import AccessError, Definite, SetupError, StartingError, UsageError
 from splitbrain.harness.core.op import Op
@@ -26,8 +26,8 @@ from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.urls import Server
+from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.settings.urls import Server
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.summary import describe_system
 from splitbrain.harness.run import orchestrator as run_orchestrator
@@ -95,7 +95,7 @@ def system(tmp_path, monkeypatch):
     monkeypatch.setattr(single_run, "create_run_folder", begin)
     monkeypatch.setattr(session, "create_record", begin)
     monkeypatch.setattr(run_command.Assessment, "play", lambda self: begin(self.make_plan()))
-    monkeypatch.setattr("splitbrain.harness.clusters.docker.session.open_project_session", begin)
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.attached.session.open_project_session", begin)
     monkeypatch.setattr(
         run_command, "run_and_report", lambda plan, *more, real=run_command.run_and_report: (real if plan.urls else begin)(plan, *more)
     )

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from splitbrain.harness.clusters.application_map import ApplicationMap
+from splitbrain.harness.clusters.survey.application_map import ApplicationMap
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.planning.setup import set_up

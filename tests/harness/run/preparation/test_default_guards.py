@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.clients.leader_routes import LeaderRoutes

@@ -9,15 +9,16 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.codec import decode_event
 from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.events.run import EarlyViolation
+from splitbrain.harness.core.nemesis import fault_gate
+from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.write_samples import WriteSample
+from splitbrain.harness.core.records.write_samples import WriteSample
+from splitbrain.harness.core.settings import defaults, registry
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.progress import early_end
 from splitbrain.harness.run.progress.episode_round import shows_lost_write

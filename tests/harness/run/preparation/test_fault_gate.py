@@ -16,10 +16,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain import Consequence, Survey, View
-from splitbrain.harness.clusters import admission
-from splitbrain.harness.core import fault_gate
+from splitbrain.harness.clusters.survey import admission
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.planning.setup import set_up

@@ -5,7 +5,7 @@ import json
 import pytest
 import tomli_w
 
-from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_registered
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.owned_systems import SYSTEMS, start_owned_system
 from tests.harness.runs import splitbrain

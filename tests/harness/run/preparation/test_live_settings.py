@@ -5,19 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters import logins
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import select_instance_nodes
-from splitbrain.harness.clusters.docker.copies import settings_files
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.copies.running_original import RunningOriginal
-from splitbrain.harness.clusters.docker.helper import HelperResult
-from splitbrain.harness.clusters.docker.labels import ONEOFF
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.settings import settings_files
+from splitbrain.harness.clusters.docker.copies.settings.running_original import RunningOriginal
+from splitbrain.harness.clusters.docker.engine.helper import HelperResult
+from splitbrain.harness.clusters.docker.engine.labels import ONEOFF
+from splitbrain.harness.clusters.survey import logins
+from splitbrain.harness.clusters.survey.client_site import ClientSite
+from splitbrain.harness.clusters.survey.detection import select_instance_nodes
 from splitbrain.harness.core.errors import Definite, SetupError
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.preparation import live_settings
 from splitbrain.harness.run.preparation.stored_settings import list_kinds

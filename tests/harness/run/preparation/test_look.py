@@ -12,19 +12,19 @@ from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.cli.diagnostics.draft import write_draft
 from splitbrain.harness.clusters.attached.facts import _read_file_variables
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports
-from splitbrain.harness.clusters.detection import (
+from splitbrain.harness.clusters.docker.facts.facts import read_small_file
+from splitbrain.harness.clusters.survey.detection import (
     adopt_instance_options,
     describe_undetected,
     detect_instances,
     detect_systems,
     instance_for_node,
 )
-from splitbrain.harness.clusters.docker.facts import read_small_file
+from splitbrain.harness.core.decisions.target_loading import read_target_options
 from splitbrain.harness.core.errors import Definite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.site import Node
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import format_risky_command, format_run_command

@@ -15,8 +15,8 @@ from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import look_command as command
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.diagnostics.scenario_draft import draft_scenarios
-from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.services import find_links, list_application_services, map_services
+from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.clusters.survey.services import find_links, list_application_services, map_services
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.history.history import History

@@ -8,10 +8,10 @@ import sys
 import docker
 import pytest
 
+from splitbrain.harness.apps.scenarios.file import load_suite
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT, SERVICE
-from splitbrain.harness.scenarios.file import load_suite
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, PROJECT, SERVICE
 from testkit.harness.docker_clusters import TOP, docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 from splitbrain import Container, Node, Survey
 from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import fault_gate, registry
+from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.settings import registry
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_look_command

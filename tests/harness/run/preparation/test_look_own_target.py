@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preparation import survey as look

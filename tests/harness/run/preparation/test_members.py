@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters import admission
-from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.survey import admission
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.protocols.containers import Container, Survey
 from splitbrain.harness.core.util.deadlines import SLOWDOWN_VARIABLE
 from splitbrain.harness.run.preparation import startup

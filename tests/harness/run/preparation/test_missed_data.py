@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain import Container
-from splitbrain.harness.clusters.docker.copies import disks_folders, lifecycle
+from splitbrain.harness.clusters.docker.copies import lifecycle
+from splitbrain.harness.clusters.docker.copies.disks import disks_folders
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.run.preparation import copies, missed_data

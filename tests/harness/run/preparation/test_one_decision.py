@@ -17,12 +17,13 @@ from msgspec.structs import replace
 from splitbrain import Consequence, Container, Node, Survey
 from splitbrain.harness.cli.commands import look_command, search_command, shrink_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import defaults, fault_gate, registry
+from splitbrain.harness.core.decisions.hazards import Hazards
+from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.hazards import Hazards
-from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.secrets.masking import register_secrets
+from splitbrain.harness.core.settings import defaults, registry
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState
 from splitbrain.harness.experiments.search.composition import discover_moves

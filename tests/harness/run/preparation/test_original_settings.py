@@ -7,17 +7,17 @@ import pytest
 
 from splitbrain.harness.check.rules.catalog import RULES
 from splitbrain.harness.check.rules.missing_settings import doubt_missing_settings
-from splitbrain.harness.clusters.docker.copies import settings_files
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.copies.events import emit_origin
-from splitbrain.harness.clusters.docker.copies.settings_search import MAX_FILE_BYTES, search_mount
-from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.attached.origin import emit_origin
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.settings import settings_files
+from splitbrain.harness.clusters.docker.copies.settings.settings_search import MAX_FILE_BYTES, search_mount
+from splitbrain.harness.clusters.docker.engine.labels import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import MissingSettings
-from splitbrain.harness.core.fix_steps import STEPS_KEY
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import LiveSetting
-from splitbrain.harness.core.rulings import decide
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY
+from splitbrain.harness.core.verdicts.rulings import decide
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings
 from splitbrain.harness.run.preparation.live_settings import list_missing
 from splitbrain.harness.run.preparation.stored_settings import explain_unreadable, find_differences, list_kinds

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters.clients.original_addresses import OriginalAddresses, get_program_route
-from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
+from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress, Copy, PublishedPort
 from splitbrain.harness.core.protocols.site import Node

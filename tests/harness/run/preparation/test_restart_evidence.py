@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from splitbrain import Container, Node, Survey
 from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS
-from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.harness.experiments.assessment.parts import list_row
 from splitbrain.harness.experiments.assessment.services import list_services
 from splitbrain.harness.experiments.assessment.wishes import list_failures

@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from splitbrain import Container
-from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core import readiness
+from splitbrain.harness.core.decisions import readiness
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import Status

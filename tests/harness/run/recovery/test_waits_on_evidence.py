@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.decisions.readiness import await_recovery
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import await_recovery
 from testkit import virtual_time
 from tests.harness.failing_over import FailingOver, PartitioningBackend, run_faults
 from tests.harness.lagging_database import NODES

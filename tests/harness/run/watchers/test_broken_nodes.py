@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.exits import MayExit, UnexpectedExit
 from splitbrain.harness.core.events.faults import FaultRequest
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.workers.attached_load import is_any_server_full
 from tests.harness.failing_over import PartitioningBackend
 from tests.harness.lagging_database import PlainTarget

@@ -5,7 +5,7 @@ import pytest
 from splitbrain.checkers.availability import Availability
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.core.overload import CPU, MEMORY, describe_overload
+from splitbrain.harness.core.decisions.overload import CPU, MEMORY, describe_overload
 from splitbrain.harness.core.util import machine_load
 from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
 from splitbrain.harness.experiments.search.capacity import Capacity, Sample

@@ -2,8 +2,8 @@
 
 import pytest
 
+from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.experiments.search.composition import discover_moves
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.watchers.snapshot_watcher import MAX_READ_BYTES, SnapshotWatcher

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.run.watchers import status_sampler
 from splitbrain.harness.run.watchers.status_sampler import NodeSampler, Problems, list_invariants, sample_statuses
 from splitbrain.harness.store.events import EventLog

@@ -10,11 +10,11 @@ from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, fault_intervals, name_fault
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
+from splitbrain.harness.core.decisions.role_poll import note_role_answer
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.role_poll import note_role_answer
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.watchers import primary_watcher

@@ -9,10 +9,10 @@ from unittest.mock import MagicMock
 import pytest
 import redis
 
-from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.apps.scenarios.stores import discovery
+from splitbrain.harness.apps.scenarios.stores.changes import Role
+from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.util.install import install_hint
-from splitbrain.harness.scenarios.stores import discovery
-from splitbrain.harness.scenarios.stores.changes import Role
 from splitbrain.nemeses.intercept.sqlite_files import list_sqlite_files
 from testkit import servers
 from tests.harness.loopback_containers import LoopbackApplication, build_container
@@ -112,7 +112,7 @@ NO_PRIMARY = "is a replica whose primary is not observed"
     ],
 )
 def test_the_roles_of_servers_decide_which_are_observed(monkeypatch, roles, observed, reasons):
-    monkeypatch.setattr("splitbrain.harness.scenarios.stores.redis.read_role", MagicMock(side_effect=roles))
+    monkeypatch.setattr("splitbrain.harness.apps.scenarios.stores.redis.read_role", MagicMock(side_effect=roles))
     application = LoopbackApplication(build_redis("one"), build_redis("two"), one=0, two=0)  # nothing connects
     opened = discovery.open_stores(application, open_own=lambda *_: MagicMock(unseen={}, views=set()))
     assert [store.service for store in opened.stores] == observed

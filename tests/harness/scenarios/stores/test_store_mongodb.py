@@ -11,9 +11,9 @@ import bson
 import pymongo
 import pytest
 
-from splitbrain.harness.scenarios.stores import mongodb as observing
-from splitbrain.harness.scenarios.stores.changes import RowChange
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.apps.scenarios.stores import mongodb as observing
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange
+from splitbrain.harness.steps.templates import StepError
 from testkit.harness.row_changes import apply_changes
 from tests.harness.mongod import (
     IDS,

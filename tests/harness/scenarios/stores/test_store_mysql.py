@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from splitbrain.harness.scenarios.stores import ledger, mysql, mysql_table
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.mysql import MysqlStore
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.apps.scenarios.stores import ledger, mysql, mysql_table
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.mysql import MysqlStore
+from splitbrain.harness.steps.templates import StepError
 from testkit import servers
 from testkit.programs import require_program
 from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect, kill_mysql_sessions

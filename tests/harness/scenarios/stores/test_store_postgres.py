@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from splitbrain.harness.scenarios.stores import ledger, postgres
-from splitbrain.harness.scenarios.stores.changes import RowChange, Table
-from splitbrain.harness.scenarios.stores.postgres import PostgresStore
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.apps.scenarios.stores import ledger, postgres
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange, Table
+from splitbrain.harness.apps.scenarios.stores.postgres import PostgresStore
+from splitbrain.harness.steps.templates import StepError
 from testkit import servers
 from testkit.programs import require_program
 from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect

@@ -10,12 +10,12 @@ from collections import Counter
 import pytest
 import redis
 
-from splitbrain.harness.scenarios.queries import Server
-from splitbrain.harness.scenarios.stores import redis as observing
-from splitbrain.harness.scenarios.stores.changes import RowChange
-from splitbrain.harness.scenarios.stores.redis import RedisStore
-from splitbrain.harness.scenarios.stores.redis_keys import name_table
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.harness.apps.scenarios.queries import Server
+from splitbrain.harness.apps.scenarios.stores import redis as observing
+from splitbrain.harness.apps.scenarios.stores.changes import RowChange
+from splitbrain.harness.apps.scenarios.stores.redis import RedisStore
+from splitbrain.harness.apps.scenarios.stores.redis_keys import name_table
+from splitbrain.harness.steps.templates import StepError
 from splitbrain.nemeses.intercept.protocols.names import mask_key
 from testkit import servers
 from testkit.harness.row_changes import apply_changes

@@ -11,10 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.recording.state import sqlite, sqlite_agent
-from splitbrain.harness.recording.state.files_agent import FILE
-from splitbrain.harness.recording.state.files_helper import Channel, build_command
-from splitbrain.harness.recording.state.restorable import RestoreError
+from splitbrain.harness.apps.recording.state import sqlite, sqlite_agent
+from splitbrain.harness.apps.recording.state.files_agent import FILE
+from splitbrain.harness.apps.recording.state.files_helper import Channel, build_command
+from splitbrain.harness.apps.recording.state.restorable import RestoreError
 from testkit.sql_changes import apply_changes, count_rows
 
 SCHEMA = """CREATE TABLE item (id INTEGER PRIMARY KEY AUTOINCREMENT, n int, note text COLLATE NOCASE);
@@ -197,6 +197,6 @@ def test_a_database_that_cannot_be_read_is_named_beforehand(tmp_path):
 def test_a_newer_python_is_advised_if_only_the_helper_can_read_a_database(tmp_path, monkeypatch):
     with contextlib.closing(sqlite3.connect(tmp_path / "a.db")) as connection:
         connection.execute("CREATE TABLE t (a)")
-    monkeypatch.setattr("splitbrain.harness.recording.state.sqlite.explain_unreadable", lambda image: "malformed database schema")
+    monkeypatch.setattr("splitbrain.harness.apps.recording.state.sqlite.explain_unreadable", lambda image: "malformed database schema")
     with open_state(tmp_path) as state:
         assert not state.stores and "Python" in state.left_out["0/a.db"].hint

@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from splitbrain.harness.clusters.docker.copies import host_files
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.copies.isolation import host_files
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
 from splitbrain.harness.core.protocols.copies import CopySource
 
 POOL = {"ipam": {"config": [{"subnet": "192.0.2.0/24"}]}}

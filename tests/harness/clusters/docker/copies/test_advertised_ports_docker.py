@@ -10,7 +10,7 @@ import sys
 import pytest
 import redis
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.compose.program import Compose
 from testkit.harness.copies import prepare_image, run_splitbrain, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason
 

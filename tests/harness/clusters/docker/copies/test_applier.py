@@ -7,13 +7,14 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.anonymous_volumes import OWNS
-from splitbrain.harness.clusters.docker.copies import applier, change_steps, waiting
-from splitbrain.harness.clusters.docker.labels import NUMBER, SERVICE
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, Step
+from splitbrain.harness.clusters.docker.copies.changes import applier, change_steps
+from splitbrain.harness.clusters.docker.copies.start import waiting
+from splitbrain.harness.clusters.docker.engine.anonymous_volumes import OWNS
+from splitbrain.harness.clusters.docker.engine.labels import NUMBER, SERVICE
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.verdicts.fix_steps import KEEP_CREATED, LOCK_KEY, Step
 from splitbrain.targets.redis.server_programs import REDIS_PASSWORD
 from testkit.harness.stored_events import collect_by_tag
 

@@ -5,23 +5,24 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies import filling, lifecycle
-from splitbrain.harness.clusters.docker.copies.binds import STAGE, Bind
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.copies.change_data import DataFolders, explain_emptying
-from splitbrain.harness.clusters.docker.copies.change_design import list_changed_services, merge_change
-from splitbrain.harness.clusters.docker.copies.change_file import check_change, read_steps
-from splitbrain.harness.clusters.docker.copies.change_lock import add_locks
-from splitbrain.harness.clusters.docker.copies.change_preparation import design_change
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME
-from splitbrain.harness.clusters.docker.copies.original import OriginalSurvey
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies import lifecycle
+from splitbrain.harness.clusters.docker.copies.changes.change_data import DataFolders, explain_emptying
+from splitbrain.harness.clusters.docker.copies.changes.change_design import list_changed_services, merge_change
+from splitbrain.harness.clusters.docker.copies.changes.change_file import check_change, read_steps
+from splitbrain.harness.clusters.docker.copies.changes.change_preparation import design_change
+from splitbrain.harness.clusters.docker.copies.isolation import filling
+from splitbrain.harness.clusters.docker.copies.isolation.binds import STAGE, Bind
+from splitbrain.harness.clusters.docker.copies.isolation.change_lock import add_locks
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.isolation.networks import BRIDGE_NAME
+from splitbrain.harness.clusters.docker.copies.isolation.original import OriginalSurvey
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fix_steps import STEPS_KEY, Step
-from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.secrets.masking import mask
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY, Step
 from splitbrain.harness.run.overrides.lock import Lock
 from testkit.harness.copies import write_compose
 from testkit.programs import require_program

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.core.fix_steps import STEPS_KEY
+from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY
 from testkit.harness.copies import COMPOSE_VERSIONS, assert_nothing_remains, run_splitbrain, use_compose, write_compose
 from testkit.harness.official_images import build_stand_in
 

@@ -9,8 +9,8 @@ import threading
 import pytest
 
 from splitbrain.harness.clusters.clients.connect_gate import explain_missing_gate
-from splitbrain.harness.clusters.docker.copies import command_gate
-from splitbrain.harness.clusters.docker.copies.set_up_command import run_set_up
+from splitbrain.harness.clusters.docker.copies.isolation import command_gate
+from splitbrain.harness.clusters.docker.copies.start.set_up_command import run_set_up
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
 

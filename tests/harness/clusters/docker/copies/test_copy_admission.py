@@ -10,10 +10,11 @@ from unittest.mock import MagicMock
 import pytest
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.copies import filling, host_files, lifecycle
-from splitbrain.harness.clusters.docker.copies.images import REPOSITORY, ImageSupply
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.copies import lifecycle
+from splitbrain.harness.clusters.docker.copies.isolation import filling, host_files
+from splitbrain.harness.clusters.docker.copies.isolation.images import REPOSITORY, ImageSupply
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, CopySource

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.store.plan import Plan

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.core.fault_gate import load_faults
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.core.nemesis.fault_gate import load_faults
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness import copies
 from testkit.harness.copies import COMPOSE_VERSIONS, REDIS, run_splitbrain, use_compose, write_compose

@@ -6,9 +6,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies import disks, lifecycle
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.copies.disks_folders import guess_data_folders
+from splitbrain.harness.clusters.docker.copies import lifecycle
+from splitbrain.harness.clusters.docker.copies.disks import disks
+from splitbrain.harness.clusters.docker.copies.disks.disks_folders import guess_data_folders
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.copies import Copy, DiskRequest

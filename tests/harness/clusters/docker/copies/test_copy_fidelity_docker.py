@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
+from splitbrain.harness.clusters.docker.copies.isolation.networks import check_host_is_outside
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
-from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness import copies

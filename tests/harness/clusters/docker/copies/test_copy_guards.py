@@ -7,17 +7,17 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.cli.commands import heal_scope
+from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
+from splitbrain.harness.clusters.docker.cleanup.project_runs import ProjectRuns
 from splitbrain.harness.clusters.docker.copies import lifecycle
-from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
-from splitbrain.harness.clusters.docker.copies.images import ImageSupply
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.marker import mark_copy
-from splitbrain.harness.clusters.docker.labels import SERVICE
-from splitbrain.harness.clusters.docker.project_runs import ProjectRuns
+from splitbrain.harness.clusters.docker.copies.disks.disks_nodes import CopyDisks
+from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.cluster import Completed, NodeLocation
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.experiments.search.loop import SearchSettings
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -4,8 +4,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.hooks import ServiceHooks
-from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.copies.start.hooks import ServiceHooks
+from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.protocols.copies import Copy
 from testkit.harness.copies import write_compose
 

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.binds import STAGE
-from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet
+from splitbrain.harness.clusters.docker.copies.isolation.binds import STAGE
+from splitbrain.harness.clusters.docker.copies.isolation.networks import has_fixed_subnet
 from splitbrain.harness.core.errors import UsageError
 from tests.harness.clusters.docker.copies.isolated import POOL, isolate
 

@@ -11,13 +11,13 @@ import subprocess
 
 import pytest
 
+from splitbrain.harness.clusters.docker.compose.program import Compose
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
-from splitbrain.harness.clusters.docker.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.helper import run_once
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.inspector import Inspector
+from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.helper import run_once
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.network.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.network.inspector import Inspector
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness import copies

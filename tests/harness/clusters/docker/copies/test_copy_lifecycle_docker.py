@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import tomli_w
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from testkit.harness import copies
 from testkit.harness.copies import COMPOSE_VERSIONS, REDIS, run_splitbrain, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason

@@ -10,12 +10,12 @@ from splitbrain.harness.check.explanations.copies import add_copy_facts
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.cli.replay import Replay
-from splitbrain.harness.clusters.docker.copies.images import REPOSITORY, retag_builds
-from splitbrain.harness.clusters.docker.copies.marker import FOLDER_LABEL, remove_private_folder
-from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
-from splitbrain.harness.clusters.docker.engine import RUN
-from splitbrain.harness.clusters.docker.labelled_files import find_compose_files
-from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, WORKING_DIR
+from splitbrain.harness.clusters.docker.cleanup.marker import FOLDER_LABEL, remove_private_folder
+from splitbrain.harness.clusters.docker.compose.labelled_files import find_compose_files
+from splitbrain.harness.clusters.docker.copies.isolation.images import REPOSITORY, retag_builds
+from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Original, refuse_commands_on_original
+from splitbrain.harness.clusters.docker.engine.engine import RUN
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import ComposeFiles

@@ -5,8 +5,8 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.clusters.docker.copies import lifecycle
-from splitbrain.harness.clusters.docker.copies.filling import survey_engine_host
-from splitbrain.harness.clusters.docker.copies.host_files import MISSING
+from splitbrain.harness.clusters.docker.copies.isolation.filling import survey_engine_host
+from splitbrain.harness.clusters.docker.copies.isolation.host_files import MISSING
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 

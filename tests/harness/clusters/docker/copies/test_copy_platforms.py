@@ -11,11 +11,11 @@ from unittest.mock import MagicMock
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.copies import filling
-from splitbrain.harness.clusters.docker.copies.discovery import read_variables
-from splitbrain.harness.clusters.docker.copies.images import ImageSupply
-from splitbrain.harness.clusters.docker.copies.marker import mark_copy
-from splitbrain.harness.clusters.docker.inspector import read_stop_grace_s
+from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
+from splitbrain.harness.clusters.docker.copies.isolation import filling
+from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply
+from splitbrain.harness.clusters.docker.copies.project.discovery import read_variables
+from splitbrain.harness.clusters.docker.network.inspector import read_stop_grace_s
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from docker.errors import APIError
 
+from splitbrain.harness.clusters.docker.cleanup.leftovers import heal
 from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.leftovers import heal
+from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.nemeses.agent.disks import loops
 from testkit.harness import copies

@@ -5,10 +5,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.images import ImageSupply
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolve import NOTES, resolve_model
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES, resolve_model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose

@@ -7,13 +7,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.copies.isolation.networks import NO_RESOLVER, has_fixed_subnet
+from splitbrain.harness.clusters.docker.copies.isolation.resolver import MASQUERADE, choose_spare_addresses, start_resolver, use_resolver
+from splitbrain.harness.clusters.docker.copies.isolation.resolver_program import answer_query
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
-from splitbrain.harness.clusters.docker.copies.networks import NO_RESOLVER, has_fixed_subnet
-from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolver import MASQUERADE, choose_spare_addresses, start_resolver, use_resolver
-from splitbrain.harness.clusters.docker.copies.resolver_program import answer_query
-from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.images import ensure_images, helper_tag
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.clusters.docker.engine import OWNER, Engine
+from splitbrain.harness.clusters.docker.engine.engine import OWNER, Engine
 from splitbrain.harness.core.events.node_names import read_node_labels
 from splitbrain.harness.store.events import read_events
 from testkit.harness.copies import REDIS, assert_nothing_remains, prepare_image, run_splitbrain, use_compose, write_compose

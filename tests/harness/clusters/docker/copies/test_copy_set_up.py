@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.images import name_default_images, retag_builds
-from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
-from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
+from splitbrain.harness.clusters.docker.copies.isolation.images import name_default_images, retag_builds
+from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Original, refuse_commands_on_original
+from splitbrain.harness.clusters.docker.copies.project.passwords import register_file_secrets
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.secrets.masking import mask_command
 from splitbrain.harness.run.preparation.copies import list_local_commands
 from splitbrain.harness.store.plan import Plan
 

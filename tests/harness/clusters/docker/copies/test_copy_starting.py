@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.lifecycle import _keep_copy
-from splitbrain.harness.clusters.docker.copies.starting import list_startable
+from splitbrain.harness.clusters.docker.copies.start.starting import list_startable
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.copies import ulimits
+from splitbrain.harness.clusters.docker.copies.isolation import ulimits
 
 REFUSAL = "error setting rlimit type 7: operation not permitted"
 

@@ -5,8 +5,8 @@ from typing import NamedTuple
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.copies import stalls, waiting
-from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.copies.start import stalls, waiting
+from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util import deadlines
 

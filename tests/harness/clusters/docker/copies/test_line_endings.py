@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.copies import evidence
-from splitbrain.harness.clusters.docker.copies.line_endings import describe_crlf_scripts
+from splitbrain.harness.clusters.docker.copies.start import evidence
+from splitbrain.harness.clusters.docker.copies.start.line_endings import describe_crlf_scripts
 
 CRLF, LF = b"#!/bin/bash\r\necho\r\n", b"#!/bin/bash\necho 'a\r\n'\n"
 

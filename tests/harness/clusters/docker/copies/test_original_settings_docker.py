@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.clusters.docker.compose_program import choose_program
+from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.store.plan import Plan
 from testkit.harness.copies import assert_nothing_remains, prepare_image, write_compose

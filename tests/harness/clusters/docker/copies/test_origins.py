@@ -5,17 +5,17 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker import container_settings
-from splitbrain.harness.clusters.docker.copies import origins
-from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
-from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
-from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
-from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
+from splitbrain.harness.clusters.docker.compose import origins
+from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.project.passwords import register_file_secrets
+from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
+from splitbrain.harness.clusters.docker.engine.engine import STARTED, run_labels
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
+from splitbrain.harness.clusters.docker.facts import container_settings
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.secrets.masking import mask_output
 
 FILES = {
     "compose.yaml": """

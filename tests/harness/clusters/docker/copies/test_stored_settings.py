@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies import original
+from splitbrain.harness.clusters.docker.copies.isolation import original
 from splitbrain.harness.core.protocols.copies import CopySource
 
 

@@ -1,0 +1,1 @@
+"""What a run leaves behind: finding it, removing it, and reporting what stays changed."""

@@ -1,0 +1,38 @@
+"""The first object of a copy: an empty volume whose labels tell `splitbrain heal` what was copied, and where its private folder is."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.engine.engine import LABEL, ROLE, RUN, Engine, run_labels
+
+COPY_ROLE = "copy"
+FILE_LABEL, FOLDER_LABEL = f"{LABEL}.compose-file", f"{LABEL}.folder"
+FOLDER_PREFIX = "splitbrain-copy-"
+
+
+def mark_copy(engine: Engine, copy_id: str, file: str) -> Path:
+    """Create the marker, and then the folder, which only this user can read. Return the folder."""
+    folder = choose_scratch_folder() / f"{FOLDER_PREFIX}{copy_id}"
+    labels = run_labels(copy_id, 0, COPY_ROLE) | {FILE_LABEL: os.path.realpath(file), FOLDER_LABEL: str(folder)}
+    engine.api.create_volume(f"sb-{copy_id}-{COPY_ROLE}", labels=labels)
+    folder.mkdir(mode=0o700)
+    return folder
+
+
+def list_copies(engine: Engine) -> dict[str, str]:
+    """Return the id of each copy on the Engine -> the first of the user's Compose files."""
+    markers = engine.api.volumes(filters={"label": [f"{ROLE}={COPY_ROLE}"]})["Volumes"] or ()
+    return {marker["Labels"][RUN]: marker["Labels"][FILE_LABEL] for marker in markers}
+
+
+def remove_private_folder(label_sets: Iterable[Mapping[str, str]]) -> None:
+    """Remove the folder that a marker among these objects names. Anyone can write a label, so no other kind of folder is removed."""
+    for labels in label_sets:
+        folder = Path(labels.get(FOLDER_LABEL, ""))
+        if folder.name == f"{FOLDER_PREFIX}{labels.get(RUN)}":
+            shutil.rmtree(folder, ignore_errors=True)  # it may be on another machine

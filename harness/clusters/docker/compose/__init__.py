@@ -1,0 +1,1 @@
+"""Docker Compose: running it, and reading the files that it resolves."""

@@ -1,0 +1,1 @@
+"""Applies an override to a running copy, for `--apply`."""

@@ -1,0 +1,1 @@
+"""Carries the settings that an original keeps outside its project's files over to its copy."""

@@ -1,0 +1,1 @@
+"""Starts a copy's containers, waits until they are ready, and explains a start that fails."""

@@ -1,0 +1,1 @@
+"""What can be learnt about existing containers without changing them."""

@@ -1,0 +1,1 @@
+"""The addresses of containers, the ways by which clients reach them, and the firewall of a copy."""

@@ -1,0 +1,30 @@
+"""Counts the packets that arrive at containers on this machine. Any user may read these counters."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
+
+RECEIVED_PACKETS, SENT_PACKETS = 1, 9  # columns of /proc/net/dev
+SHARED_BRIDGE = "docker0"  # its containers need have nothing to do with each other
+
+
+def count_arrivals(snapshots: Sequence[ContainerSnapshot]) -> int | None:
+    """Return the sum of the packets that the containers have received, and that the host has sent into their networks; None if unknown.
+
+    The first includes their loopback, where the forwarder connects. The second covers an application that is not among them.
+    """
+    bridges = {bridge for snapshot in snapshots for bridge in snapshot.bridges.values()} - {SHARED_BRIDGE}
+    try:
+        received = sum(sum(_read_column(snapshot.pid, RECEIVED_PACKETS).values()) for snapshot in snapshots if snapshot.netns)
+        sent = _read_column("thread-self", SENT_PACKETS)
+    except OSError:  # a container has just ended
+        return None
+    return received + sum(sent.get(bridge, 0) for bridge in bridges)
+
+
+def _read_column(process: int | str, column: int) -> dict[str, int]:
+    rows = (line.partition(":") for line in Path(f"/proc/{process}/net/dev").read_text().splitlines()[2:])
+    return {interface.strip(): int(counters.split()[column]) for interface, _, counters in rows}

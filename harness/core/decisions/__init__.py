@@ -1,0 +1,1 @@
+"""Decisions that several layers must make alike, such as which node is primary, ready or at risk."""

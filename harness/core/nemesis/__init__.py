@@ -1,0 +1,1 @@
+"""What a fault and a schedule must define, and the gate that decides which faults may be injected."""
