@@ -58,7 +58,7 @@ def test_the_guests_network_ends_at_a_loopback_interface(machine):
 def test_link_faults_in_the_guest(machine, selection):
     machine.copy_source()
     environment = ["env", "--chdir", GUEST_SOURCE, f"SPLITBRAIN_SLOWDOWN={SLOWDOWN}"]
-    command = ["python3", "-m", "pytest", "--noconftest", "--tb=short", "tests/nemeses/test_links_conditions.py", "-k", selection]
+    command = ["python3", "-m", "pytest", "--noconftest", "--tb=short", "tests/nemeses/links/test_links_conditions.py", "-k", selection]
     done = subprocess.run(machine.enter_guest(*environment, *command), stdin=subprocess.DEVNULL, capture_output=True, text=True)
     assert done.returncode == 0 and "skipped" not in done.stdout, done.stdout + done.stderr
 

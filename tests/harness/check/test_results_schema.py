@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.store.results import format_schema, make_error_results
-from tests.harness.lossy_runs import check_lossy_history, make_lossy_history
+from tests.harness.check.lossy_runs import check_lossy_history, make_lossy_history
 
 PUBLISHED = Path(__file__).parents[3] / "docs" / "results.schema.json"
 

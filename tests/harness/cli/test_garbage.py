@@ -9,7 +9,7 @@ from splitbrain.harness.cli.app import main
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
 from tests.checkers.corpora import CORPORA
-from tests.harness.garbage import garbage
+from tests.harness.cli.garbage import garbage
 
 pytestmark = pytest.mark.slow
 

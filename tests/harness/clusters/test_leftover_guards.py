@@ -21,7 +21,7 @@ from splitbrain.harness.clusters.relays.callers import RUN_ENV_VAR
 from splitbrain.harness.clusters.ssh import leftovers as on_hosts
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
-from tests.harness.fake_leftovers import describe_node, engine, machine, run_heal
+from tests.harness.clusters.fake_leftovers import describe_node, engine, machine, run_heal
 
 __all__ = ["engine", "machine"]  # fixtures
 

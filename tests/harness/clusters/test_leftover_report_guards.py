@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.local import leftovers as on_this_machine
 from splitbrain.harness.core.errors import SetupError, format_error
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target_records import RunFacts
-from tests.harness.fake_leftovers import describe_node, engine, machine, run_heal
+from tests.harness.clusters.fake_leftovers import describe_node, engine, machine, run_heal
 
 __all__ = ["engine", "machine"]  # fixtures
 

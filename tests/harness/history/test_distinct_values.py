@@ -16,7 +16,7 @@ from splitbrain.harness.history.values import to_hashable
 from testkit.checkers import jepsen_file
 from testkit.checkers.file_shapes import format_edn
 from testkit.checkers.jepsen_file import Tagged
-from tests.harness.both_paths import ROUNDS, make_all_large, read_both_ways
+from tests.harness.history.both_paths import ROUNDS, make_all_large, read_both_ways
 
 # Each family has texts that a careless reader takes for one value.
 FAMILIES = [

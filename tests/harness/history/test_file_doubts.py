@@ -7,7 +7,7 @@ import random
 import msgspec
 import pytest
 
-from tests.harness.both_paths import KINDS, ROUNDS, check_both_ways, generate_ops, make_all_large, read_both_ways
+from tests.harness.history.both_paths import KINDS, ROUNDS, check_both_ways, generate_ops, make_all_large, read_both_ways
 
 
 @pytest.fixture(autouse=True)

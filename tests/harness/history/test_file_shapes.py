@@ -21,7 +21,7 @@ from splitbrain.harness.history.read import read_history
 from testkit.checkers import jepsen_file
 from testkit.checkers.file_shapes import COMPRESSIONS, FIELDS, SYNTAXES, VALUES, write_shape
 from testkit.checkers.jepsen_file import Key, Tagged
-from tests.harness.both_paths import KINDS, ROUNDS, check_both_ways, generate_ops, make_all_large, read_both_ways
+from tests.harness.history.both_paths import KINDS, ROUNDS, check_both_ways, generate_ops, make_all_large, read_both_ways
 
 
 @pytest.fixture(autouse=True)

@@ -17,7 +17,7 @@ from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
 from splitbrain.harness.history.raw_ops import convert_raw_ops
-from tests.harness.decoded_columns import decode_transactions
+from tests.harness.history.decoded_columns import decode_transactions
 from tests.harness.random_histories import generate_ops
 
 EXCEPTION = '{:via [{:type java.net.Timeout, :at [a.b$c invoke "c.clj" 12]}], :data #{1 :a}, :on #object[A 0x1f "x"], 1 (1/2 -3.5M)}'

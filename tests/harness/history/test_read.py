@@ -12,7 +12,7 @@ from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
 from splitbrain.harness.history.read import read_history
-from tests.harness.history_samples import (
+from tests.harness.history.history_samples import (
     ARRAY,
     EXPECTED_OPS,
     JSONL,

@@ -14,7 +14,7 @@ import pytest
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.read import read_history
-from tests.harness.history_samples import (
+from tests.harness.history.history_samples import (
     ARRAY,
     EXPECTED_OPS,
     JSONL,

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from splitbrain.harness.core.op import INFO
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
-from tests.harness.fuzzing import EDN_TEXT, fuzz, try_read
-from tests.harness.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
+from tests.harness.history.fuzzing import EDN_TEXT, fuzz, try_read
+from tests.harness.history.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
 
 LOG = "".join(f"INFO  jepsen.util - {n % 3}\t:{t}\t:write\t{n // 2}\n" for n in range(6) for t in [["invoke", "ok"][n // 3 % 2]])
 KV = (

@@ -15,8 +15,8 @@ from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from tests.harness.fuzzing import EDN_TEXT, PATH, fuzz
-from tests.harness.history_samples import EXPECTED_OPS, PLAIN_EDN, to_rows, write_history_file
+from tests.harness.history.fuzzing import EDN_TEXT, PATH, fuzz
+from tests.harness.history.history_samples import EXPECTED_OPS, PLAIN_EDN, to_rows, write_history_file
 
 PRINTED = """\
 0	:invoke	:cas	[1 2]

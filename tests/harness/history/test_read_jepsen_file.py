@@ -10,8 +10,8 @@ from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.fressian import FressianReader
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, encode_fressian, encode_ops, encode_run
-from tests.harness.fuzzing import fuzz, try_read
-from tests.harness.history_samples import EXPECTED_OPS, to_rows, write_history_file
+from tests.harness.history.fuzzing import fuzz, try_read
+from tests.harness.history.history_samples import EXPECTED_OPS, to_rows, write_history_file
 
 OPS = [(i, time, Key(process) if isinstance(process, str) else process, *rest) for i, time, process, *rest in EXPECTED_OPS]
 

@@ -12,7 +12,7 @@ from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.read import read_history
-from tests.harness.history_samples import EXPECTED_OPS, JSONL, STALE, to_json_lines, to_rows, write_history_file
+from tests.harness.history.history_samples import EXPECTED_OPS, JSONL, STALE, to_json_lines, to_rows, write_history_file
 
 NAMES = ["index", "time", "process", "type", "f", "value"]
 

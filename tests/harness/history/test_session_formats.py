@@ -14,7 +14,7 @@ from splitbrain.harness.history.arrays.session_columns import get_session_column
 from splitbrain.harness.history.formats import awdit, plume
 from splitbrain.harness.history.formats import cobra as cobra_format
 from splitbrain.harness.history.read import read_history
-from tests.harness.fuzzing import PATH, fuzz
+from tests.harness.history.fuzzing import PATH, fuzz
 
 CORPORA = Path(__file__).resolve().parents[4] / "shared" / "corpora"
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF

@@ -13,7 +13,7 @@ from splitbrain.harness.history.arrays.columns import LazyOps
 from splitbrain.harness.history.arrays.txn_columns import NEVER, read_txn_columns
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
-from tests.harness.decoded_columns import decode_transactions
+from tests.harness.history.decoded_columns import decode_transactions
 
 HEADER = b'{"splitbrain":1}\n'
 

@@ -6,7 +6,7 @@ from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.settings.durations import AssumedSeconds
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
-from tests.harness.failing_over import FailingOver, run_schedule
+from tests.harness.run.failing_over import FailingOver, run_schedule
 
 
 class WithoutFailoverTime(FailingOver):

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from testkit import virtual_time
-from tests.harness.failing_over import FailingOver, PartitioningBackend, run_faults
+from tests.harness.run.failing_over import FailingOver, PartitioningBackend, run_faults
 
 S = 1_000_000_000
 SNAPSHOT_AT_S = 8.0

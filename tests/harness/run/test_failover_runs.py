@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.core.decisions import readiness
-from tests.harness.failing_over import FailingOver, run_schedule
+from tests.harness.run.failing_over import FailingOver, run_schedule
 
 CUT = '[[line]]\nname = "cut"\nat = "0s"\nfault = "partition"\ntarget = "primary"\n'
 

@@ -15,7 +15,7 @@ from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays import call_classes, tokens
 from splitbrain.harness.history.arrays.call_classes import CallClass
 from splitbrain.harness.history.history import History
-from tests.harness.conform_cases import OPERATIONS, SIGNATURE, build, conform, named
+from tests.harness.check.interface.conform_cases import OPERATIONS, SIGNATURE, build, conform, named
 
 
 class Arrays(History):

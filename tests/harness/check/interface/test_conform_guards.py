@@ -12,7 +12,7 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.history.history import History
-from tests.harness.conform_cases import OPERATIONS, SIGNATURE, TXN, build, conform, named
+from tests.harness.check.interface.conform_cases import OPERATIONS, SIGNATURE, TXN, build, conform, named
 
 TRANSACTIONS = Signature({"read": OPERATIONS["read"]}, others=TXN, keys="")
 

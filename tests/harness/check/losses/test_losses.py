@@ -20,7 +20,7 @@ from splitbrain.harness.report.cause import _describe_events, _describe_other_ca
 from splitbrain.harness.report.summary import build_summary_parts, format_summary
 from splitbrain.harness.store.logs import LogLine
 from splitbrain.harness.store.results import Results, combine_verdicts
-from tests.harness.lossy_runs import NODES, S, check_lossy_history, make_lossy_history
+from tests.harness.check.lossy_runs import NODES, S, check_lossy_history, make_lossy_history
 
 TICKS = History([Op(index, index * S, 0, "ok", "x", None, node="n1") for index in range(30)])
 

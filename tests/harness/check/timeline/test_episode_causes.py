@@ -10,7 +10,7 @@ from splitbrain.harness.core.verdicts.verdict import Anomaly, Episode, Example, 
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.cause import CAUSE_LABEL, describe_cause
 from splitbrain.harness.store.results import Results
-from tests.harness.lossy_runs import NODES, S, check_lossy_history
+from tests.harness.check.lossy_runs import NODES, S, check_lossy_history
 
 
 def make_history(rows, faults):

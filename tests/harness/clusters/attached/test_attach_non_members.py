@@ -17,7 +17,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target import Target
-from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
+from tests.harness.clusters.attached.fake_compose import THREE_REDIS, FakeEngine, make_container
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

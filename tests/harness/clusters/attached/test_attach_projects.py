@@ -7,7 +7,7 @@ from splitbrain.harness.core.decisions.aliases import list_node_aliases, resolve
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.site import Node
-from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
+from tests.harness.clusters.attached.fake_compose import THREE_REDIS, FakeEngine, make_container
 
 
 def labels(nodes):

@@ -7,7 +7,7 @@ from splitbrain.harness.core.generators import PENDING
 from splitbrain.harness.core.generators.choose import Candidate, pick_soonest
 from splitbrain.harness.core.generators.simulate import perfect_info, quick
 from splitbrain.harness.core.op import INVOKE, Op
-from tests.harness.generator_helpers import a, done_after, fs, invocations, lines, simulate, values
+from tests.harness.core.generators.generator_helpers import a, done_after, fs, invocations, lines, simulate, values
 
 
 def make_invocation(time):

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import perfect_info, quick, simulate
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
-from tests.harness.generator_helpers import a, done_after, invocations
+from tests.harness.core.generators.generator_helpers import a, done_after, invocations
 
 
 def make_key_source(n):

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import PENDING, Context
 from splitbrain.harness.core.generators.simulate import imperfect, perfect_info, quick
-from tests.harness.generator_helpers import a, fs, invocations, lines, numbered, simulate, values
+from tests.harness.core.generators.generator_helpers import a, fs, invocations, lines, numbered, simulate, values
 
 # Threads in order of how long they have been free: 0, 1, "nemesis". Each op takes the first free one.
 

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import Context
 from splitbrain.harness.core.generators.simulate import perfect_info, quick, simulate
-from tests.harness.generator_helpers import a, done_after, fs, invocations, lines
+from tests.harness.core.generators.generator_helpers import a, done_after, fs, invocations, lines
 
 NEMESIS_THREADS = ("nemesis", "nemesis:0", "nemesis:1")
 

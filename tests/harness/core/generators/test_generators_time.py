@@ -6,7 +6,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import PENDING, Context
 from splitbrain.harness.core.generators.rng import mix64
 from splitbrain.harness.core.generators.simulate import SECOND, quick, simulate
-from tests.harness.generator_helpers import a, done_after, fs, invocations, lines
+from tests.harness.core.generators.generator_helpers import a, done_after, fs, invocations, lines
 
 
 def test_time_limit_counts_from_its_first_op_and_stops_new_invocations_only():

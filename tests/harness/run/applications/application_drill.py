@@ -24,8 +24,8 @@ from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.workloads.write_once import WriteOnceWorkload
 from testkit import virtual_time
-from tests.harness.failing_over import PartitioningBackend
 from tests.harness.fake_load import FakeLoad
+from tests.harness.run.failing_over import PartitioningBackend
 
 NODES = [*(Node(f"n{i + 1}", i, instance=Instance("FakeSQL")) for i in range(3)), Node("n4", 3, "api")]
 SCHEDULE = '[[line]]\nat = "4s"\nfault = "partition"\ntarget = "primary"\nfor = "8s"\n'

@@ -11,7 +11,7 @@ from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.run.clients.impatient_clients import MAX_ABANDONED_OPS, ImpatientClients
 from splitbrain.harness.run.workers.interpreter import SECOND, Interpreter
 from splitbrain.harness.store.journal import Journal
-from tests.harness.failing_over import FailingOver, run_schedule
+from tests.harness.run.failing_over import FailingOver, run_schedule
 
 TIMEOUT_S = 0.003
 PAIRS = [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]

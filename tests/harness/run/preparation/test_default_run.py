@@ -27,9 +27,9 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
 from testkit import virtual_time
 from testkit.checkers.histories_availability import SimulatedRun
-from tests.harness.failing_over import run_faults
 from tests.harness.gated_project import IN_MEMORY, imitate_project
 from tests.harness.lagging_database import PlainTarget
+from tests.harness.run.failing_over import run_faults
 
 EPISODES = ["first", "second", "third"]
 

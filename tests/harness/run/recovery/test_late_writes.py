@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.events.collection import Events
 from tests.harness.lagging_database import PlainTarget
-from tests.harness.late_system import PARTITION, Backlog, Client, Run
+from tests.harness.run.late_system import PARTITION, Backlog, Client, Run
 
 WORKLOADS = ["set", "write-once", "events", "counter", "register", "list-append", "total-queue", "log"]
 DOUBT = "writes-in-doubt"

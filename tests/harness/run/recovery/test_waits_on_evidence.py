@@ -11,8 +11,8 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Target
 from testkit import virtual_time
-from tests.harness.failing_over import FailingOver, PartitioningBackend, run_faults
 from tests.harness.lagging_database import NODES
+from tests.harness.run.failing_over import FailingOver, PartitioningBackend, run_faults
 
 
 class Syncing(FailingOver):

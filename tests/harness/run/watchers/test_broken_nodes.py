@@ -17,9 +17,9 @@ from splitbrain.harness.core.events.faults import FaultRequest
 from splitbrain.harness.core.events.run import Overloaded
 from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.workers.attached_load import is_any_server_full
-from tests.harness.failing_over import PartitioningBackend
 from tests.harness.lagging_database import PlainTarget
-from tests.harness.late_system import PARTITION, Backlog, Client, Run
+from tests.harness.run.failing_over import PartitioningBackend
+from tests.harness.run.late_system import PARTITION, Backlog, Client, Run
 
 NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
 EPISODE = '[[episode]]\nschedule = "cut.toml"\n'
