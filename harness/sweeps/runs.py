@@ -1,7 +1,7 @@
 """A whole sweep of crash points: its run, the grouping of failures into findings, their confirmation, and the verdict.
 
-The run (harness/sweeps/crashes/) makes many crashes on the same data, so an anomaly may be the late effect of an earlier one. A finding counts
-only once an ordinary run with that single crash has the same anomaly. The command makes that run as soon as the sweep has stored the
+The run (harness/sweeps/crashes/) makes many crashes on the same data, so an anomaly may be the late effect of an earlier one. A finding
+counts only once an ordinary run with that single crash has the same anomaly. The command makes that run as soon as the sweep has stored the
 anomaly, while the sweep goes on.
 """
 

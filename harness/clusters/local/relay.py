@@ -4,8 +4,8 @@ When nodes share a network namespace, only a proxy between them can make a parti
 are not nodes always pass. A connection opened during a partition is accepted, but carries no data before the heal, and none at all if the
 caller gives up earlier: isolated nodes reconnect often.
 
-This is a separate program (`python -I -m splitbrain.harness.clusters.local.relay RUN`), driven by JSON lines. It exits when its stdin closes,
-which closes all connections.
+This is a separate program (`python -I -m splitbrain.harness.clusters.local.relay RUN`), driven by JSON lines. It exits when its stdin
+closes, which closes all connections.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Keeps a user's own client from the original while it tests a copy, whose servers may advertise the original's addresses.
 
-Python's sockets are always confined to the copy (`docker/network/endpoints.py`), which covers the built-in targets and system files. A client
-program gets a gate. Any other client is refused if an advertised address or a published port is open outside the copy.
+Python's sockets are always confined to the copy (`docker/network/endpoints.py`), which covers the built-in targets and system files. A
+client program gets a gate. Any other client is refused if an advertised address or a published port is open outside the copy.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The system calls that the tracer can watch, their numbers on each architecture, and the seccomp filter that selects them.
 
-The table has every call that can change a file or a directory, or make a change durable. tests/nemeses/agent/test_syscall_table.py lists all the
-others, and fails for a call in Linux's headers that is in neither list.
+The table has every call that can change a file or a directory, or make a change durable. tests/nemeses/agent/test_syscall_table.py lists
+all the others, and fails for a call in Linux's headers that is in neither list.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from tests.harness.runs import splitbrain
 
 pytestmark = pytest.mark.cluster
 
-STORE = Path(__file__).with_name("compacting_store")
+STORE = Path(__file__).parents[1] / "compacting_store"
 REFUSE_FILTER = """
 if {filters!r} not in open("/proc/self/status").read():
     sys.exit("this server cannot run under a filter")

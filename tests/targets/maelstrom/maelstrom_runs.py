@@ -9,7 +9,7 @@ from tests.harness.runs import find_only_run, splitbrain
 
 TOP = Path(__file__).resolve().parents[3]
 EXAMPLES = TOP / "examples" / "maelstrom"
-NODES = Path(__file__).with_name("nodes")
+NODES = Path(__file__).parents[1] / "nodes"
 
 
 def run(store, workload, node, *more):

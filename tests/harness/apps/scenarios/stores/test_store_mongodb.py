@@ -15,7 +15,7 @@ from splitbrain.harness.apps.scenarios.stores import mongodb as observing
 from splitbrain.harness.apps.scenarios.stores.changes import RowChange
 from splitbrain.harness.steps.templates import StepError
 from testkit.harness.row_changes import apply_changes
-from tests.harness.apps.mongod import IDS, running, wait_until
+from tests.harness.apps.mongod import IDS, running, wait_until  # noqa: F401
 from tests.targets.loopback_nodes import needs_micromamba
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, needs_micromamba]
