@@ -81,9 +81,9 @@ def lanes(project, monkeypatch):
         assert "COMPOSE_PROJECT_NAME" not in os.environ
         disks = {"devices": project.twin_devices if is_twin else {"data": "loop"}}
         copy = Copy(f"{os.getpid()}-{time.monotonic_ns()}", "sb-1", "cluster.yaml", disks=disks)
-        Path("copies", copy.id).touch()
-        record("copy", id=copy.id)
-        try:
+        try:  # a lane whose copy would come too late is interrupted at any point
+            Path("copies", copy.id).touch()
+            record("copy", id=copy.id)
             if is_twin:
                 project.start_twin()
             with export_variables(copy.environment):
@@ -295,9 +295,14 @@ def refuse_start():
 
 
 @pytest.mark.parametrize(("change", "why"), [({"start_twin": refuse_start}, "disk is full"), ({"twin_devices": {}}, "loop devices")])
-def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, capfd, change, why):
+def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, monkeypatch, capfd, change, why):
+    def stop_and_record(period, reason, stop=side_by_side.SideBySide._stop_starting):
+        stop(period, reason)
+        record("refusal")
+
+    monkeypatch.setattr(side_by_side.SideBySide, "_stop_starting", stop_and_record)
     vars(lanes).update(change, company=0)
-    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(read_journal("copy")) == 2 and len(list_copies()) == 1)}
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: read_journal("refusal"))}  # or the rows might end before it is told
     assert main(["run", *THREE]) == 0
     assert [run["copy"] for run in read_journal("run")] == [read_journal("copy")[0]["id"]] * len(ROWS)
     assert why in capfd.readouterr().err
