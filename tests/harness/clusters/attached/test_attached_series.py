@@ -101,7 +101,7 @@ def test_a_slow_recovery_is_awaited(monkeypatch):
     [
         (ClusterState(frozenset({"shop_db_1"})), {"event": "tidied"}, "shop_db_2 is not running"),
         (HEALTHY._replace(trouble="no node is the primary"), {"event": "tidied"}, "no node is the primary"),
-        (HEALTHY, {"event": "not-recovered", "node": "n2", "says": "refused"}, "shop_db_2 does not serve again"),
+        (HEALTHY, {"event": "not-recovered", "node": "n2", "waited_s": 30.0, "says": "refused"}, "shop_db_2 does not serve again"),
         (HEALTHY, {"event": "not-removed", "says": "the rules remain"}, "the rules remain"),
     ],
 )

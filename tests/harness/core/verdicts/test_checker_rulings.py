@@ -86,9 +86,12 @@ def test_the_finding_of_a_rule_counts_like_that_of_a_checker():
     assert (results.valid, results.broken, results.counts, results.reasons) == (False, ["stuck"], {"stuck": 2}, [reason])
 
 
-@pytest.mark.parametrize(("event", "broken"), [("stray-load", [CRASH]), ("tracer-lost", [])])
+@pytest.mark.parametrize(
+    ("event", "broken"),
+    [({"event": "stray-load", "address": "192.0.2.7", "writes": 9}, [CRASH]), ({"event": "tracer-lost", "says": "it was killed"}, [])],
+)
 def test_a_crash_stands_unless_our_own_tracer_may_have_caused_it(event, broken):
-    results = decide_on({"set": make_invalid("lost"), CRASH: make_invalid(CRASH)}, [{"event": event}])
+    results = decide_on({"set": make_invalid("lost"), CRASH: make_invalid(CRASH)}, [event])
     assert (results.valid, results.broken) == (False if broken else "unknown", broken)
 
 
