@@ -59,6 +59,7 @@ SYSTEM_NAMERS = (
     # The observers and backups of an application's stores
     "harness/apps/recording/",
     "harness/apps/scenarios/",
+    "harness/steps/templates.py",
     # Tables of well-known products, and heuristics for any container
     "harness/clusters/survey/application_map.py",
     "harness/clusters/attached/data_folders.py",

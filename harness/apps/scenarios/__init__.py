@@ -1,7 +1,7 @@
 """Tests an application: runs the user's scenarios against a compose project or pods, with a fault at each message between its services.
 
     scenario.py, file.py      what the user writes, in Python or TOML
-    templates.py, steps.py    requests with placeholders, and how a step is carried out; queries.py for SQL and Redis
+    steps.py, queries.py      how a step is carried out, in the syntax of harness/steps/; those for SQL and Redis
     rules.py                  rule expressions
     application.py            the containers, and the relay between them (nemeses/intercept/)
     containers.py, pods.py    the same in Docker and in Kubernetes; attaching.py chooses

@@ -1,1 +1,1 @@
-"""The Docker cluster: containers that a run creates (`created.py`) or attaches to (`attach.py`)."""
+"""The Docker cluster: containers that a run creates (`nodes/created.py`) or attaches to (`attached/`)."""
