@@ -3,12 +3,12 @@
 from types import SimpleNamespace
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import RUN_ID, make_call, make_pattern, record
 
 from splitbrain.harness.store.crashes import Aim, Crash
 from splitbrain.harness.sweeps.crashes import names as naming
 from splitbrain.harness.sweeps.crashes.edges import Padder, Record, list_edge_tears, list_records
 from splitbrain.harness.sweeps.crashes.names import Family, Names, belongs_to_glob, generalize_path
+from tests.harness.sweeps.crashes.recorded_calls import RUN_ID, make_call, make_pattern, record
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """Which gaps between calls are points, which faults each gets, and where a recovery is crashed again."""
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import APPEND, RUN_ID, make_call, make_pattern, record
 
 from splitbrain.harness.store.crashes import Aim, Crash
 from splitbrain.harness.sweeps.crashes.gaps import Gap, Planned
@@ -9,6 +8,7 @@ from splitbrain.harness.sweeps.crashes.learning import PointLearner, measure_wai
 from splitbrain.harness.sweeps.crashes.names import Names
 from splitbrain.harness.sweeps.crashes.recoveries import Recoveries, Window
 from splitbrain.harness.sweeps.crashes.trail import Step, Trail, are_related
+from tests.harness.sweeps.crashes.recorded_calls import APPEND, RUN_ID, make_call, make_pattern, record
 
 
 def make_step(after="", before="", unsynced=(), has_new_names=False, written=(), writing=()):

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import APPEND, RUN_ID, make_pattern, record
 
 from splitbrain.harness.core.decisions.sweep import Case
 from splitbrain.harness.core.verdicts.verdict import Verdict
@@ -15,6 +14,7 @@ from splitbrain.harness.sweeps.crashes.names import Family
 from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
 from splitbrain.harness.sweeps.crashes.planning import Planner
 from splitbrain.harness.sweeps.crashes.watch import CallWatch
+from tests.harness.sweeps.crashes.recorded_calls import APPEND, RUN_ID, make_pattern, record
 
 WRITE, SYNC, UNLINK = map(make_pattern, [*APPEND, "unlink old"])
 GAP_NS = 111_000_000

@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock, MagicMock
 
 import msgspec
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import hit
 
 from splitbrain.harness.core.decisions.sweep import Case
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_USAGE, SetupError
@@ -31,6 +30,7 @@ from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
 from splitbrain.harness.sweeps.crashes.planning import Planner
 from splitbrain.harness.sweeps.crashes.watch import CallWatch
 from tests.harness.failed_sweep import CUT, FAILURE, SYNC, WRITE, sweep
+from tests.harness.sweeps.crashes.recorded_calls import hit
 
 __all__ = ["sweep"]  # a fixture
 

@@ -7,17 +7,6 @@ from types import SimpleNamespace
 from unittest.mock import ANY, AsyncMock, MagicMock, call
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.fake_crash_node import (
-    CHECKED,
-    RESTART,
-    SECOND_KILL,
-    SYNC,
-    WRITE,
-    FakeSession,
-    World,
-    judge,
-)
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import make_call
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.collection import Events
@@ -30,6 +19,17 @@ from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import Aim, Crash, LastCall
 from splitbrain.harness.sweeps.crashes import runner as crashing
 from splitbrain.harness.sweeps.crashes.outcome import CrashOutcome
+from tests.harness.sweeps.crashes.fake_crash_node import (
+    CHECKED,
+    RESTART,
+    SECOND_KILL,
+    SYNC,
+    WRITE,
+    FakeSession,
+    World,
+    judge,
+)
+from tests.harness.sweeps.crashes.recorded_calls import make_call
 
 
 class Access(SimpleNamespace):

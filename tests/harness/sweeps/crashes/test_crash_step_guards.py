@@ -3,7 +3,6 @@
 from unittest.mock import AsyncMock
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, World
 
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.codec import encode_event
@@ -20,6 +19,7 @@ from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, SCENE_FILE, Aim, Crash
 from splitbrain.harness.sweeps.crashes import runner as crashing
 from splitbrain.harness.sweeps.crashes import single
+from tests.harness.sweeps.crashes.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, World
 
 
 @pytest.fixture

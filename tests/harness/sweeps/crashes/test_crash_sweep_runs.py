@@ -8,11 +8,11 @@ import signal
 from pathlib import Path
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.sweeps import EXAMPLES, IN_PLACE, RENAMING, list_arguments, make_log, sweep
 
 from testkit.nemeses.disk_lab import needs_disks
 from testkit.programs import needs_programs
 from tests.harness.runs import find_marked_pids, splitbrain, start_command, wait_until_false
+from tests.harness.sweeps.crashes.sweeps import EXAMPLES, IN_PLACE, RENAMING, list_arguments, make_log, sweep
 from tests.nemeses.docker_marks import DOCKER
 
 SYNCED_IN_PLACE = "import os" + IN_PLACE.replace(

@@ -7,12 +7,12 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.sweeps import EXAMPLES, RENAMING, list_arguments, make_log, sweep
 
 from testkit.crash_stores import PLANTED, locate_store
 from testkit.nemeses.disk_lab import needs_disks
 from testkit.programs import needs_programs
 from tests.harness.runs import build_command, splitbrain, start_command
+from tests.harness.sweeps.crashes.sweeps import EXAMPLES, RENAMING, list_arguments, make_log, sweep
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster]
 

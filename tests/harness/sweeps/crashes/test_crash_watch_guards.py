@@ -9,11 +9,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import APPEND, RUN_ID, hit, make_pattern, record
 
 from splitbrain.harness.store.crashes import Aim, Crash, Scene
 from splitbrain.harness.sweeps.crashes import scene
 from splitbrain.harness.sweeps.crashes.watch import CallWatch
+from tests.harness.sweeps.crashes.recorded_calls import APPEND, RUN_ID, hit, make_pattern, record
 
 WRITE, SYNC = map(make_pattern, APPEND)
 LARGE = {"offset": 0, "size": 5000}

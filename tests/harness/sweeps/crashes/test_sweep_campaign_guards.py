@@ -4,7 +4,6 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from tests.harness.sweeps.crashes.sweeps.crashes.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
@@ -13,6 +12,7 @@ from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_INJECTED, NOT_PRODUCED, Crash
 from tests.harness.failed_sweep import decide_verdict
+from tests.harness.sweeps.crashes.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
 
 __all__ = ["runner"]  # a fixture
 

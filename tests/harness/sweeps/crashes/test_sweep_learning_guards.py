@@ -5,8 +5,6 @@ from unittest.mock import AsyncMock, MagicMock, call
 
 import pytest
 from msgspec.structs import replace
-from tests.harness.sweeps.crashes.sweeps.crashes.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
-from tests.harness.sweeps.crashes.sweeps.crashes.recorded_calls import make_call
 
 from splitbrain.harness.core.events.run import SweepProgress
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
@@ -14,6 +12,8 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_PRODUCED, Crash, SweepSettings
 from splitbrain.harness.sweeps.crashes import campaign
+from tests.harness.sweeps.crashes.fake_crash_runner import CUT, KILL, NOT_REACHED, POINT, SYNC, TEAR, end, runner
+from tests.harness.sweeps.crashes.recorded_calls import make_call
 
 __all__ = ["runner"]  # a fixture
 
