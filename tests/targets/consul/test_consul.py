@@ -1,6 +1,7 @@
 """The Consul target without an agent: its error table against a scripted server, its URLs, and detection."""
 
 import contextlib
+import json
 import os
 import socket
 
@@ -8,6 +9,7 @@ import pytest
 
 from splitbrain.harness.core.decisions.target_loading import create_target_for_urls
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.consul import Consul
 from tests.targets.loopback_nodes import scripted_server
@@ -108,3 +110,18 @@ def test_agents_are_detected_with_their_port_and_token():
     instance = detect("consul agent -config-file=/a.hcl", {"/a.hcl": "ports {\n http = -1\n https = 8501\n}"})
     assert (instance.ports, instance.options["tls"]) == ({"client": 8501}, True)
     assert detect("consul connect proxy") is None and detect("consul-template") is None
+
+
+@pytest.mark.parametrize(
+    ("sessions", "may_read", "is_endangered"),
+    [([], True, False), (["splitbrain/r0/"], True, False), (["splitbrain/r0/", "billing-leader"], True, True), ([], False, True)],
+)
+async def test_a_failover_endangers_the_sessions_of_others_also_if_the_token_hides_them(sessions, may_read, is_endangered):
+    server = "127.0.0.1:8300"
+    about = {"Config": {"Server": True, "NodeName": "n1", "Version": "1.16.0"}, "DebugConfig": {}, "Stats": {"consul": {"leader": "true"}}}
+    may_write, keys, listed = [{"Allow": True}] * 2, [], [{"Name": name} for name in sessions]
+    answers = [about, server, may_write, keys, [server], listed, [{"Allow": may_read}]]
+    with scripted_server(*((200, json.dumps(answer)) for answer in answers)) as (port, _):
+        survey = await make_target("consul").survey(make_site(port))
+    assert bool(survey.endangered_by.get(Consequence.ISOLATES_NODE)) is is_endangered
+    assert bool(survey.endangered_by.get(Consequence.ENDS_PROCESS)) is is_endangered

@@ -2,9 +2,11 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from splitbrain.harness.core.decisions.target_loading import read_target_options
+from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import get_limitations
@@ -14,6 +16,9 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.mongodb import Mongodb, topology
 from splitbrain.targets.mongodb.connection import ARBITER, PRIMARY, STANDALONE, UNAUTHORIZED, Refused
+from splitbrain.targets.mongodb.preflight import ServerState, add_members
+from splitbrain.targets.mongodb.reach import ServerFacts
+from testkit.harness.described_containers import describe, survey
 
 SITE = SimpleNamespace(nodes=[Node("n1", 0)], run_id="abc123")
 THREE_MEMBERS, WITH_ARBITER = {"hosts": ["a", "b", "c"]}, {"hosts": ["a", "b"], "arbiters": ["c"]}
@@ -170,3 +175,14 @@ async def test_secondaries_that_cannot_be_elected_explain_an_outage(attach, memb
     target = await attach(Server("7.0.1", members))
     risks = await target.read_server_risks(access_node(target))
     assert [risk.mechanisms for risk in risks] == [("outage",)] * stops_writes
+
+
+@pytest.mark.parametrize(("member", "is_named"), [("0a1b2c3d4e5f:27017", True), ("db:27017", False)])
+async def test_a_set_that_has_stored_a_generated_host_name_depends_on_it(monkeypatch, member, is_named):
+    async def survey_set(target, site):
+        state = ServerState(Server("7.0.0", {}).describe(), facts=ServerFacts("db", {"hosts": [member]}, {}, [], True))
+        return add_members(Survey(), {site.nodes[0]: state}, site)
+
+    monkeypatch.setattr(Mongodb, "survey", survey_set)
+    (system,) = await survey(msgspec.structs.replace(describe("mongod --replSet rs0"), generated_host_name="0a1b2c3d4e5f"))
+    assert [row.names_data_by_host for row in system.nodes] == [is_named]
