@@ -30,8 +30,9 @@ from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
-from splitbrain.targets.etcd import attached, fixes, full_disk
+from splitbrain.targets.etcd import attached, fixes, full_disk, standing_risks
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.etcd.container_members import ContainerMembers
 from splitbrain.targets.etcd.coordination import CoordinatingClient
@@ -125,6 +126,10 @@ class Etcd(Database):
         """Check an attached cluster, and remember that it is one."""
         self._is_attached = True
         return await super().preflight(site)
+
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        """Return the risk of a history that is never compacted."""
+        return [*await standing_risks.read_standing_risks(access), *await super().read_standing_risks(access)]
 
     def client(self, access: Access) -> Client:
         """Return a client. That of an attached cluster stops writing before the quota is reached."""

@@ -24,6 +24,7 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.etcd.client import CLIENT_PORT, QUOTA_METRIC, EtcdClient, encode_key
 from splitbrain.targets.etcd.quota import MIB, is_nearly_full
+from splitbrain.targets.etcd.standing_risks import COMPACTED_METRIC, read_compaction_setting
 from splitbrain.targets.logins import NO_LOGIN, offer_logins
 from splitbrain.targets.membership import list_absent_members
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
@@ -32,7 +33,7 @@ QUERY_TIMEOUT_S = 3.0
 MAX_LEASES_INSPECTED = 50
 WARN_BELOW_BYTES = 256 * MIB
 KUBERNETES_PREFIXES = ("/registry/namespaces/", "compact_rev_key")  # its API server writes the second whatever --etcd-prefix is
-WATCHERS_METRIC, COMPACTED_METRIC = "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_compact_revision"
+WATCHERS_METRIC = "etcd_debugging_mvcc_watcher_total"
 LOGIN_HINT = "export ETCD_PASSWORD=…; add -o user=root -o password=env:ETCD_PASSWORD"
 SPACE_HINT = "raise --quota-backend-bytes, or free space with etcdctl compact and etcdctl defrag"
 
@@ -82,7 +83,8 @@ def detect_etcd(container: Container) -> Instance | None:
     logins = []
     if password := container.env.get("ETCD_ROOT_PASSWORD"):  # Bitnami's variable, which other images ignore
         logins = [OfferedLogin({"user": "root", "password": password}), NO_LOGIN]
-    return offer_logins(Instance("etcd", ports={"client": port or CLIENT_PORT}, options=options), logins)
+    member = Instance("etcd", ports={"client": port or CLIENT_PORT}, options=options, settings=read_compaction_setting(container, argv))
+    return offer_logins(member, logins)
 
 
 def _skips_fsync(argv: Sequence[str], env: Mapping[str, str]) -> bool:

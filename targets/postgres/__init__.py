@@ -26,6 +26,7 @@ from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import (
     PASSWORD_OPTION,
     REQUEST_ERRORS,
@@ -34,7 +35,7 @@ from splitbrain.targets.database import (
     build_snapshot_option,
     serving_nodes,
 )
-from splitbrain.targets.postgres import detect, fixes, full_disk, original_settings, preflight, start, tables, topology
+from splitbrain.targets.postgres import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
@@ -149,6 +150,10 @@ class Postgres(SqlDatabase):
             async with topology.connect(self.access(node, site, scale_limit(TIDY_TIMEOUT_S))) as connection:
                 self._prefix_format = await tables.choose_prefix(connection, "{}")
         return survey
+
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        """Return the risks of an idle slot, of a server that is PID 1, and of the container's memory limit."""
+        return [*await standing_risks.read_standing_risks(access), *await super().read_standing_risks(access)]
 
     async def inspect_failover_manager(self, site: Site) -> Patroni | None:
         """Return the cluster's Patroni, if it has one that answers."""

@@ -13,6 +13,7 @@ from splitbrain.harness.core.protocols.containers import Container, Instance, Lo
 from splitbrain.targets.database import first_env
 from splitbrain.targets.logins import list_loose_passwords, offer_logins
 from splitbrain.targets.postgres import auto_failover, patroni, repmgr
+from splitbrain.targets.postgres.standing_risks import read_orphan_setting
 from splitbrain.targets.sql.failover import find_failover_manager
 
 PROGRAMS = ("postgres", "postmaster")
@@ -57,7 +58,8 @@ def detect_postgres(container: Container) -> Instance | None:
         return offer_logins(server, _list_logins(container, {}), DEFAULT_USER)
     of_manager = auto_failover.find_login(container) if manager == auto_failover.MANAGER else {}
     if manager != patroni.MANAGER and not patroni.has_started_server(container, flags):
-        server = Instance("PostgreSQL", manager, ports={"client": int(port)}, options=options | of_manager)
+        settings = read_orphan_setting(container, PROGRAMS)
+        server = Instance("PostgreSQL", manager, ports={"client": int(port)}, options=options | of_manager, settings=settings)
         return offer_logins(server, _list_logins(container, of_manager), DEFAULT_USER)
     ports = {"client": int(port), patroni.MANAGER: patroni.find_port(container)}
     server = Instance("PostgreSQL", patroni.MANAGER, ports=ports, options=options, helpers=PATRONI_BACKENDS)

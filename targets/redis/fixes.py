@@ -17,6 +17,8 @@ from splitbrain.targets.redis import topology
 SYNC_EVERY_WRITE = ("persistence=aof-always",)
 SYNC_COST = "each write waits for the disk, and Redis exits if the disk is full"
 WAIT_TIMEOUT_MS = 1000
+# https://github.com/redis/redis/issues/5177
+DAMAGED_END = "a real one can also damage the file's end, and Redis then starts only after redis-check-aof --fix"
 NO_APPEND_ONLY_FILE = Risk(
     ("crash",),
     "appendonly is no, so a primary restarts with at most its last snapshot, which any replicas then copy",
@@ -66,7 +68,7 @@ async def read_server_risks(access: Access) -> list[Risk]:
     version = (await topology.read_info(access, "server"))["redis_version"]
     if int(version.partition(".")[0]) >= FIRST_VERSION_WITH_GAPS:
         risks.append(GAP_AFTER_FULL_DISK)
-    says = f"appendfsync is {policy}, so a power cut loses the writes since the last sync"
+    says = f"appendfsync is {policy}, so a power cut loses the writes since the last sync; {DAMAGED_END}"
     change = Change("redis", ("appendfsync=always",))
     return [Risk(("power-cut",), says, "Set appendfsync always", SYNC_EVERY_WRITE, SYNC_COST, change), *risks]
 

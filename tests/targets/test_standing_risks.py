@@ -1,6 +1,8 @@
 """Settings that do harm in a way that no run provokes are found, and their repaired twins are not."""
 
 import asyncio
+import contextlib
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,6 +10,7 @@ import splitbrain as sb
 from splitbrain.harness.clusters.survey.detection import instance_for_node
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.targets.etcd.client import EtcdClient
 from splitbrain.targets.memory_limit import MIB, MemoryBudget, list_limit_risks
 from splitbrain.targets.redis import standing_risks, topology
 from splitbrain.targets.redis.memory import Memory, assess_memory
@@ -96,6 +99,77 @@ def test_a_sentinel_that_looks_up_its_primary(monkeypatch, resolves, announces, 
     monkeypatch.setattr(topology, "ask", ask)
     monkeypatch.setattr(topology, "read_monitored_primary", read_monitored_primary)
     assert read_risks("redis", SENTINEL, is_copy) == expected
+
+
+def detect(name, **facts):
+    container = sb.Container(name="db", **facts)
+    return instance_for_node(load_target_class(name).recognise(container), container)
+
+
+@pytest.mark.parametrize(
+    ("flags", "facts", "compacted", "is_risk"),
+    [
+        ([], {}, 0, True),
+        (["--auto-compaction-retention", "0"], {}, 0, True),
+        (["--auto-compaction-mode=periodic"], {}, 0, True),
+        (["--auto-compaction-retention=1h"], {}, 0, False),
+        (["--auto-compaction-retention=0.5h"], {}, 0, False),
+        ([], {"env": {"ETCD_AUTO_COMPACTION_RETENTION": "1000"}}, 0, False),
+        ([], {"command": ("sh", "-c", "ETCD_AUTO_COMPACTION_RETENTION=1h etcd")}, 0, False),
+        ([], {}, 57, False),  # a client compacts
+        ([], {}, None, False),  # it serves no metrics
+        (["--config-file=/e.yml"], {}, 0, False),
+        (["--config-file=/e.yml"], {"files": {"/e.yml": "auto-compaction-retention: '1'"}}, 0, False),
+        (["--config-file=/e.yml"], {"files": {"/e.yml": "# auto-compaction-retention: '1'"}}, 0, True),
+    ],
+)
+def test_an_etcd_that_never_compacts(monkeypatch, flags, facts, compacted, is_risk):
+    async def read_metrics(self):
+        return {} if compacted is None else {"etcd_debugging_mvcc_compact_revision": compacted}
+
+    monkeypatch.setattr(EtcdClient, "read_metrics", read_metrics)
+    risks = read_risks("etcd", detect("etcd", processes=(("etcd", *flags),), **facts))
+    assert ["--auto-compaction-retention" in risk.action for risk in risks] == ([True] if is_risk else [])
+
+
+def imitate_postgres(monkeypatch, slots=(), limits=("-1", None)):
+    async def ask(statement):
+        return list(slots) if "pg_replication_slots" in statement else [limits]
+
+    monkeypatch.setattr("splitbrain.targets.postgres.topology.connect", lambda access: contextlib.nullcontext(SimpleNamespace(ask=ask)))
+
+
+@pytest.mark.parametrize(
+    ("kind", "manager", "limits", "is_risk"),
+    [
+        ("physical", "", ("-1", None), True),
+        ("physical", "", (None, None), True),  # PostgreSQL 12
+        ("logical", "patroni", ("-1", "0"), True),
+        ("physical", "patroni", ("-1", None), False),
+        ("logical", "", ("10GB", None), False),
+        ("logical", "", ("-1", "1d"), False),
+    ],
+)
+def test_a_slot_that_nothing_reads(monkeypatch, kind, manager, limits, is_risk):
+    imitate_postgres(monkeypatch, [("orders", kind)], limits)
+    assert ["orders" in risk.says for risk in read_risks("postgres", sb.Instance("PostgreSQL", manager))] == ([True] if is_risk else [])
+
+
+@pytest.mark.parametrize(
+    ("first", "check", "is_risk"),
+    [
+        ("postgres", ("/bin/sh", "-c", "pg_isready -U postgres && psql -c 'select 1'"), True),
+        ("/usr/bin/postgres", ("bash", "-ec", "psql -tc 'select 1' | grep -q 1"), True),
+        ("/sbin/docker-init", ("/bin/sh", "-c", "pg_isready -U postgres && psql -c 'select 1'"), False),
+        ("postgres", ("/bin/sh", "-c", "pg_isready -U $POSTGRES_USER || exit 1"), False),
+        ("postgres", ("psql", "-c", "select 1; select 2"), False),
+        ("postgres", (), False),
+    ],
+)
+def test_a_postgres_that_adopts_its_health_check(monkeypatch, first, check, is_risk):
+    imitate_postgres(monkeypatch)
+    instance = detect("postgres", processes=(("postgres",),), first_process=(first,), health_command=check)
+    assert ["init: true" in risk.action for risk in read_risks("postgres", instance)] == ([True] if is_risk else [])
 
 
 def test_the_warning_about_maxmemory_is_the_same_in_each_run():

@@ -62,6 +62,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     memory_limit  the bytes of memory that it may use; 0 if it has no limit. Only Docker tells this
     secrets    path -> content of its Compose secrets, and of the files that its command reads with `$(cat …)`
     has_fixed_address  its configuration sets its address on every network; only Docker tells this
+    first_process  the argv of its PID 1, unless it shares another's processes; only Docker tells this
+    health_command  the command of its health check, with the shell that runs it; only Docker tells this
     """
 
     name: str
@@ -98,6 +100,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     host_places: Mapping[str, str] = {}
     uninspected_sharers: Mapping[str, Mapping[str, str]] = {}
     database_files: tuple[str, ...] = ()
+    first_process: tuple[str, ...] = ()
+    health_command: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))

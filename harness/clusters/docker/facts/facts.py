@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.attached.facts import (
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
 from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.health_checks import get_health_command
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.engine.images import LAUNCHER, helper_tag
 from splitbrain.harness.clusters.docker.facts.health_watchers import find_health_watchers
@@ -51,7 +52,8 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node], with_data: bool = 
         each = _container(
             node, inspections[node.name], tuple(processes_by_node[node.name].values()), parse_listening_ports(tables[node.name])
         )
-        each = msgspec.structs.replace(each, started=starts[node.name])
+        first_process = _find_first_process(inspections[node.name], processes_by_node[node.name])
+        each = msgspec.structs.replace(each, started=starts[node.name], first_process=first_process)
         read = partial(read_small_file, engine, inspections[node.name]["Id"])
         facts[node.name] = add_named_files(each, read, inspections[node.name]["Config"].get("WorkingDir") or "/")
     owners = {address: name for name, container in facts.items() for address in container.networks.values() if address}
@@ -132,7 +134,15 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         host_names=tuple(filter(None, [config.get("Hostname"), *aliases])),
         memory_limit=int((inspected.get("HostConfig") or {}).get("Memory") or 0),
         has_fixed_address=bool(attachments) and not any(attachment.is_movable for attachment in attachments),
+        health_command=tuple(get_health_command(inspected)),
     )
+
+
+def _find_first_process(inspected: Mapping[str, Any], processes: Mapping[int, tuple[str, ...]]) -> tuple[str, ...]:
+    """Return the argv of a container's PID 1, or () if it is in another's pid namespace."""
+    if (inspected.get("HostConfig") or {}).get("PidMode") not in (None, "", "private"):
+        return ()
+    return processes.get(inspected["State"].get("Pid"), ())
 
 
 def _processes(engine: Engine, inspected: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
