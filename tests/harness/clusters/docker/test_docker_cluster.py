@@ -184,12 +184,12 @@ async def test_forwarder_is_used_when_addresses_are_unreachable(tmp_path, client
     table = f"sbtest{os.getpid()}"
     try:
         await made.up()
-        subnet = made.describe()["networks"][0]["subnet"]
+        subnet = made.describe().networks[0]["subnet"]
         rules = f"table inet {table} {{ chain out {{ type filter hook output priority 0; ip daddr {subnet} drop; }}; }}"
         nft("-f", "-", text=rules)
         await made.start(["n1", "n2", "n3"])
         await until(lambda: query_node(made, made.nodes[1]), 5)
-        assert made.describe()["endpoints"]["n2"].startswith("forwarder 127.0.0.1:")
+        assert made.describe().endpoints["n2"].startswith("forwarder 127.0.0.1:")
         assert (await query_node(made, made.nodes[1]))["me"] == "n2"
         await made.plane.cut("1", [("n1", "n2"), ("n2", "n1")])
         await made.kill(["n2"])
@@ -255,7 +255,7 @@ async def test_attached_containers_are_restored_after_faults(tmp_path, client, t
         await made.up()
         assert [(n.name, n.role, n.label) for n in made.nodes] == [("n1", "db", f"{project}-db-1"), ("n2", "web", f"{project}-web-1")]
         await until(lambda: query_node(made, made.nodes[0]), 5)
-        assert made.describe()["mode"] == "attached"
+        assert made.describe().mode == "attached"
         place = await made.place("n1")
         shown = (await made.exec("n1", ["ip", "-o", "address", "show", "scope", "global"])).stdout
         shown += (await made.exec("n1", ["ip", "-o", "address", "show", "scope", "link"])).stdout
