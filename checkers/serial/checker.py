@@ -7,11 +7,9 @@ session order and satisfies that.
 
 from __future__ import annotations
 
-import gc
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
@@ -27,6 +25,7 @@ from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_regis
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.settings.options import Option
+from splitbrain.harness.core.util.garbage import pause_collection
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
@@ -66,7 +65,7 @@ class Serial(InitialValueOption):
         expected = self.consistency or model_named(context.expected or default)
         searched = SESSION_SERIALIZABLE if expected == SEQUENTIAL else expected
         first = 0 if history.header.get("first_txn") else None
-        with _gc_disabled():
+        with pause_collection():
             txns = self.replace_initial(read_register_txns(history))
             verdict = check_serial(txns, searched, by_sessions=history.by_sessions, first=first, budget=self.budget)
             if verdict.valid is True and history.by_sessions:
@@ -89,18 +88,6 @@ def _note_session_order(txns: Sequence[Txn], model: str, verdict: Verdict, first
         return []
     finding = "session order is violated" if holds is False else "the order that was found does not keep session order"
     return [Reason("not-checked", f"{finding}, which {model} allows", hint=f"to require it, use --consistency {stricter}")]
-
-
-@contextmanager
-def _gc_disabled() -> Iterator[None]:
-    """Turn off garbage collection: there are no reference cycles here, and looking for them takes a third of the time."""
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if enabled:
-            gc.enable()
 
 
 def check_serial(

@@ -18,6 +18,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.core.secrets.masking import may_hold_secret
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.garbage import pause_collection
 from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 
 _decode_json = msgspec.json.Decoder(StoredEvent).decode
@@ -64,6 +65,7 @@ class EventLog:
         os.close(self._fd)
 
 
+@pause_collection()
 def read_events(path: Path) -> Events:
     """Return the events of a stored run, or none if it has no such file. An incomplete last line is dropped.
 
