@@ -7,7 +7,8 @@ import sys
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parent.parent
-READERS = ("harness", "checkers")  # elsewhere, an "event" is one of a schedule or of a tested system
+READERS = ("harness", "checkers", "nemeses", "workloads", "targets")
+OTHER_EVENTS = ("targets/quorum_store/", "nemeses/schedule/record.py")  # there, an "event" is one of the tested system, or of a schedule
 DECODERS = ("harness/core/events/codec.py", "harness/store/events.py")
 PATTERNS = (
     re.compile(r"""(\[|\.get\()["']event["']"""),  # the tag in a dict
@@ -22,8 +23,10 @@ def find_problems(top: Path) -> list[str]:
     problems = []
     for path in sorted(path for package in READERS for path in (top / package).rglob("*.py")):
         where = path.relative_to(top)
+        if str(where) in DECODERS or str(where).startswith(OTHER_EVENTS):
+            continue
         patterns = REPORT_PATTERNS if where.is_relative_to("harness/report") else PATTERNS
-        for number, line in enumerate(path.read_text().splitlines() if str(where) not in DECODERS else (), 1):
+        for number, line in enumerate(path.read_text().splitlines(), 1):
             if ("event" in line or "for_users" in line) and any(pattern.search(line) for pattern in patterns):
                 problems.append(f"{where}:{number}: use the typed events (`log`, harness/core/events); the dicts are only for users' code")
     return problems

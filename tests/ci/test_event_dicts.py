@@ -13,6 +13,10 @@ find_problems = runpy.run_path(str(Path(__file__).parents[2] / ".ci" / "event_di
     [
         ("checkers/a.py", 'kinds = [event["event"] for event in events]', False),
         ("harness/run/a.py", "kind = each.get('event')", False),
+        ("nemeses/schedule/a.py", 'kind = event["event"]', False),
+        ("workloads/a.py", "count = len(context.events)", False),
+        ("targets/redis/a.py", "count = len(context.events)", False),
+        ("targets/quorum_store/a.py", 'event = message["event"]', True),
         ("harness/check/a.py", "count = len(case.context.events)", False),
         ("harness/check/a.py", "count = len(timeline.events)", False),
         ("harness/report/a.py", "count = len(run.events)", False),
