@@ -40,7 +40,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
 from splitbrain.harness.core.decisions.aliases import format_exclusions
-from splitbrain.harness.core.events.base import Damaged
+from splitbrain.harness.core.events.base import Damaged, UnknownEvent
 from splitbrain.harness.core.events.cluster import Backends, ClusterDescribed, LeftOut, Nodes, NodesApart, UntestedApplication
 from splitbrain.harness.core.events.codec import KINDS
 from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, Places
@@ -298,7 +298,8 @@ def _explain_incomplete_run(context: CheckContext) -> Iterable[Reason]:
         match event:
             case RunLost():
                 yield Reason(CUT_SHORT, "the run was cut short", event.says)
-            case Damaged() if KINDS.get(event.kind) is not ConditionsDeclared:  # another release's conditions give way to the defaults
+            # Another release's conditions give way to the defaults.
+            case Damaged() | UnknownEvent() if KINDS.get(event.kind) is not ConditionsDeclared:
                 yield Reason("damaged-record", f"{event.says}, and its content is unknown")
 
 

@@ -149,6 +149,7 @@ def test_findings_about_nodes_come_from_the_events():
             {"event": "damaged", "says": "line 7 of events.jsonl is damaged"},
             "line 7 of events.jsonl is damaged, and its content is unknown",
         ),
+        ({"event": "unexpected-exiu", "node": "n1"}, "the event `unexpected-exiu` is not one of this release, and its content is unknown"),
     ],
 )
 def test_a_run_that_lost_its_cluster_or_its_events_is_unknown(event, reason):

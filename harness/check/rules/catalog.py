@@ -18,6 +18,7 @@ from splitbrain.harness.check.rules.nothing_observed import doubt_without_observ
 from splitbrain.harness.check.rules.stray_load import doubt_stray_load
 from splitbrain.harness.check.rules.tracing_harm import doubt_harmful_tracing, doubt_lost_tracer
 from splitbrain.harness.check.rules.unfinished_steps import doubt_unfinished_change, doubt_unfinished_recreation
+from splitbrain.harness.check.rules.unread_events import doubt_unread_excuse
 from splitbrain.harness.check.rules.unsettled_file import doubt_missing_fields, doubt_uncertain_init
 from splitbrain.harness.core.verdicts.rulings import Ruling
 
@@ -34,6 +35,7 @@ RULES: list[Rule] = [
     doubt_after_discard,
     doubt_unfinished_recreation,
     doubt_unfinished_change,
+    doubt_unread_excuse,
     doubt_missing_fields,
     doubt_uncertain_init,
     doubt_without_observations,

@@ -57,3 +57,8 @@ class UnknownEvent(Event, frozen=True):
     @property
     def tag(self) -> str:
         return self.kind
+
+    @property
+    def says(self) -> str:
+        """Why it cannot be read, as a `Damaged` event has that."""
+        return f"the event `{self.kind}` is not one of this release"

@@ -30,6 +30,7 @@ EVENTS = [
     {"event": "data-discarded", "node": "n1", "says": "n1 lost its emptyDir"},
     {"event": "recreation-doubt", "says": "a job failed"},
     {"event": "change-doubt", "says": "a step needs a terminal"},
+    {"event": "stray-load", "writes": "damaged"},
     {"event": "gaps", "services": [{"name": "search", "why": "it has no target", "gap": "store"}]},
     {"event": "missing-settings", "service": "db", "says": "its folder could not be read", "hint": "make it readable"},
 ]

@@ -193,9 +193,10 @@ def test_no_name_of_a_node_passes_for_another_source(tmp_path):
 
 def test_a_damaged_event_and_one_of_an_unknown_kind_are_listed(tmp_path):
     folder = store(build_lossy_set(), tmp_path, n1="00:00:01.000 hello\n")
+    _, results = check(folder)  # first, since unread events would void the finding
     with (folder / "events.jsonl").open("a") as file:
         file.write('{"time": 0, "eve\n{"time": 0, "event": "novel", "node": "n1", "says": "it hums"}\n')
-    (entries,) = merging.MergedLog(*check(folder)).iter_blocks()
+    (entries,) = merging.MergedLog(read_case(folder, CheckRequest()), results).iter_blocks()
     assert {"n1:1", "[finding]"} <= {entry.source for entry in entries}
     texts = [entry.text for entry in entries]
     assert "novel, n1: it hums" in texts and any(text.startswith("damaged: ") for text in texts)
