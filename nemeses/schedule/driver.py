@@ -17,13 +17,13 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.events.faults import FaultRequest, IdleLine
+from splitbrain.harness.core.events.faults import FaultRequest, IdleLine, Mechanism
 from splitbrain.harness.core.generators import any_of
 from splitbrain.harness.core.nemesis.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.nemesis.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, OPTIONAL_POINT_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.records.conditions import FaultCondition
 from splitbrain.harness.core.settings.options import get_options

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault import Fault
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 NO_MECHANISM = "this cluster does not support it"
 OPTIONAL_EFFECTS = ("delete", "clock:real")  # a fault's other needs say how to create the cluster, and have no mechanism of their own

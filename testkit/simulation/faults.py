@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
+from splitbrain.harness.core.events.faults import Mechanism
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, NodeEvidence, Pair, UndoEvidence
 from testkit.simulation.replication import Shard
 from testkit.simulation.servers import CUT, DOWN, FULL, PAUSED, SKEWED, Effect, Server
 from testkit.simulation.world import World

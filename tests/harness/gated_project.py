@@ -19,12 +19,11 @@ from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.core.decisions.hazards import assess_survey
 from splitbrain.harness.core.events.codec import encode_event
-from splitbrain.harness.core.events.faults import FaultsRequested
+from splitbrain.harness.core.events.faults import FaultsRequested, Mechanism
 from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.nemesis.fault import FaultDefaults
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.experiments import single_run

@@ -125,7 +125,7 @@ def test_store_gets_one_node_and_is_never_imported(tmp_path):
 
 
 def test_mix_leaves_out_what_the_store_does_not_promise(tmp_path):
-    from splitbrain.harness.core.protocols.fault_backend import Mechanism
+    from splitbrain.harness.core.events.faults import Mechanism
 
     mechanisms = {effect: Mechanism(effect) for effect in ("process", "disk:power")}
     for survives, faults in (("kill", {"stop", "kill"}), ("power", {"stop", "kill", "power"})):

@@ -26,9 +26,9 @@ from splitbrain.harness.clusters.backends.client_names import EFFECT
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.clients.relay_control import client_partition_mechanism as clients_mechanism
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target

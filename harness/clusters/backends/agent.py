@@ -40,17 +40,9 @@ from splitbrain.harness.clusters.backends.undo import EXIT_REASONS, PendingUndo,
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import AgentHost, Say
-from splitbrain.harness.core.protocols.fault_backend import (
-    ClockChange,
-    Evidence,
-    HealEvidence,
-    Mechanism,
-    NodeEvidence,
-    NodeStall,
-    Pair,
-    UndoEvidence,
-)
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, NodeEvidence, NodeStall, Pair, UndoEvidence
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, Hit
 from splitbrain.harness.core.util.deadlines import scale_limit
 

@@ -17,9 +17,8 @@ from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as
 from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.events.faults import AgentLost, Mechanisms
+from splitbrain.harness.core.events.faults import AgentLost, Mechanism, Mechanisms
 from splitbrain.harness.core.protocols.cluster import AgentHost, HostDefaults, LinkDefaults, Say
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
 from splitbrain.harness.core.util.deadlines import measure_slowdown

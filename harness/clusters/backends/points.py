@@ -18,9 +18,8 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, Unsupported
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.events.faults import TracerLost
+from splitbrain.harness.core.events.faults import Mechanism, TracerLost
 from splitbrain.harness.core.protocols.cluster import AgentHost
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import (
     CALLS,
     DETAILS,

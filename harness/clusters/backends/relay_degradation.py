@@ -12,8 +12,9 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import LinkController
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, PairEvidence, UndoEvidence
 
 NO_PACKETS = "relays forward TCP streams, so packets cannot be lost, duplicated, reordered or corrupted"
 MESSAGE_NETWORK_LIMITS = "messages between these nodes can only be delayed, rate-limited, dropped or blocked"

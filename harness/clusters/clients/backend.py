@@ -19,7 +19,8 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets, client_partition_mechanism
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, PlaneDefaults, UndoEvidence
+from splitbrain.harness.core.events.faults import Mechanism
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Pair, PlaneDefaults, UndoEvidence
 from splitbrain.harness.core.protocols.optional import with_defaults
 
 

@@ -27,8 +27,8 @@ from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
 from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.events.faults import ClientRelayLost
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
+from splitbrain.harness.core.events.faults import ClientRelayLost, Mechanism
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import scale_limit

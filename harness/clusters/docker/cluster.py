@@ -57,7 +57,7 @@ from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import AddressChanged, ClusterDescribed, EndpointsChosen, UntestedApplication
 from splitbrain.harness.core.events.exits import StartFailed
-from splitbrain.harness.core.events.faults import AgentLost
+from splitbrain.harness.core.events.faults import AgentLost, Mechanism
 from splitbrain.harness.core.events.run import EngineStalled, Warned
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.cluster import (
@@ -72,7 +72,6 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import UNTRACED
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, POINT_EFFECT
 from splitbrain.harness.core.protocols.recipe import Service
 from splitbrain.harness.core.protocols.site import Node

@@ -21,8 +21,8 @@ from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeShare
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.project_stop import stop_at_once
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.projects import Booted
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY_ON_COPY, PROCESS_CRASH_EFFECT, Sighting
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.records.restarts import Boot, Host, read_restart_policy

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, cast
 
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.protocols.target import Target
 

@@ -30,6 +30,7 @@ from splitbrain.harness.clusters.survey.services import classify_other_services
 from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, Tidied, UntestedApplication
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
@@ -41,7 +42,7 @@ from splitbrain.harness.core.protocols.cluster import (
     Status,
 )
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.formatting import format_name_list

@@ -42,6 +42,7 @@ from splitbrain.harness.clusters.relays.callers import NODE_ENV_VAR, RUN_ENV_VAR
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterDefaults,
@@ -55,7 +56,6 @@ from splitbrain.harness.core.protocols.cluster import (
     SdkOutput,
     Status,
 )
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node

@@ -42,6 +42,7 @@ from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, HostLost, SshHost
 from splitbrain.harness.core.events.exits import StartFailed, UnexpectedExit
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterDefaults,
@@ -55,7 +56,6 @@ from splitbrain.harness.core.protocols.cluster import (
     SdkOutput,
     Status,
 )
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.recipe import Service
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target

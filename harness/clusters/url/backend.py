@@ -15,7 +15,8 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, Pair, PairEvidence, UndoEvidence
+from splitbrain.harness.core.events.faults import Mechanism
+from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.site import Node
 
 RELAY = "relay for the run's client connections"

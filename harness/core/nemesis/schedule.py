@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.decisions.aliases import Aliases
 from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.settings import defaults
 
 SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early

@@ -19,12 +19,13 @@ import msgspec
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.cluster import Basis, ClusterDescribed
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.addresses import AddressMover
 from splitbrain.harness.core.protocols.applying import Applier
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Pair
 from splitbrain.harness.core.protocols.node_changes import NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.recreation import Recreator

@@ -20,7 +20,7 @@ from typing import Any, Protocol, TypedDict
 import msgspec
 
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.events.faults import Mechanism as Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends

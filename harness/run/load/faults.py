@@ -19,12 +19,11 @@ from splitbrain.harness.core.decisions.node_roles import (
 )
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.cluster import Backends
-from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine
+from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine, Mechanism
 from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.nemesis.fault import Running, View
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup

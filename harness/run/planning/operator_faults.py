@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.container_membership import get_container_membership
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Target, get_limitations

@@ -14,11 +14,11 @@ from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.decisions.hazards import Hazards, explain_restart_by_watcher
 from splitbrain.harness.core.decisions.restart_evidence import NOT_TRIED, RestartEvidence
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES

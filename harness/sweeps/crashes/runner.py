@@ -32,10 +32,9 @@ from splitbrain.harness.core.decisions.readiness import PROBE_TIMEOUT_S, await_r
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported
 from splitbrain.harness.core.events.exits import StartFailed
-from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested, Mechanism
 from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.op import INVOKE, NEMESIS
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 from splitbrain.harness.core.protocols.target import Target

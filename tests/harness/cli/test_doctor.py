@@ -8,7 +8,7 @@ from rich.console import Console
 from splitbrain.harness.cli import doctor_faults
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.diagnostics.probing import ProbeResult, build_support_rows, probe_clusters
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.settings.registry import find, list_registered
 
 pytestmark = pytest.mark.cluster

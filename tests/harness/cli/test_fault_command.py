@@ -17,8 +17,8 @@ from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.engine.images import recipe_tag
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.store.plan import Plan

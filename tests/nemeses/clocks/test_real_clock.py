@@ -5,7 +5,8 @@ import time
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from splitbrain.nemeses.agent.clock import machine
 from splitbrain.nemeses.agent.clock.machine import INITIAL_PID_NAMESPACE, RealClock, real_clock_mechanism, shared_clock_reason
 from splitbrain.nemeses.agent.undo.ledger import Ledger

@@ -7,10 +7,10 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.nemesis.schedule import EpisodeStage
 from splitbrain.harness.core.op import FAIL, OK, Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector

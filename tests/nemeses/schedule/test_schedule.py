@@ -8,11 +8,11 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector

@@ -6,11 +6,11 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from testkit.harness.stored_events import to_pair

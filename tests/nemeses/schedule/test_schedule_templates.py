@@ -4,10 +4,10 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.generators import any_of, clients, cycle, delay, limit
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.schedule_file import schedule_path, shipped
 from tests.nemeses.schedule_drivers import S, make_driver
 

@@ -30,9 +30,10 @@ from splitbrain.harness.clusters.kubernetes.faults.watch import ContainerLog
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
-from splitbrain.harness.core.protocols.fault_backend import Mechanism, NodeEvidence
+from splitbrain.harness.core.protocols.fault_backend import NodeEvidence
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import finish_all
 

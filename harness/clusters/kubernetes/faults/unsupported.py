@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_no_replacement
 from splitbrain.harness.clusters.kubernetes.pods import Pod
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 
 _NO_OWN_DISK = "it needs a disk of the run's own, but a pod's volumes belong to the cluster and may be shared"
 UNSUPPORTED_EFFECTS = {

@@ -13,8 +13,8 @@ from splitbrain.harness.clusters.docker.engine.helper import agent_argv
 from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot, _writable_mounts
 from splitbrain.harness.clusters.docker.nodes.nodes import REMOVED, NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported, UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.site import Node
 
 EVIL = "a'; touch /tmp/splitbrain-evil; $(touch /tmp/splitbrain-evil) `x` \"\n"

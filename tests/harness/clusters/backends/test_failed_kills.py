@@ -16,9 +16,9 @@ from splitbrain.harness.clusters.docker.nodes.watch import EventWatcher
 from splitbrain.harness.clusters.ssh import supervisor
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.exits import StartFailed
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.op import FAIL, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.events import EventLog

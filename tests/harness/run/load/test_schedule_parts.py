@@ -6,11 +6,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from splitbrain.harness.core.events.faults import IdleLine
+from splitbrain.harness.core.events.faults import IdleLine, Mechanism
 from splitbrain.harness.core.nemesis.schedule import SERVED
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.facts import FactWatchers

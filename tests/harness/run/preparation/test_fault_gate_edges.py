@@ -14,8 +14,8 @@ from splitbrain.harness.cli.commands.run_command import prepare_run
 from splitbrain.harness.cli.diagnostics.container_hazards import select_hazards, survey_containers
 from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.summary import collect_parts
 from splitbrain.harness.run.planning.setup import set_up

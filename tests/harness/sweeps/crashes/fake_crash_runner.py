@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.decisions.sweep import Case
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import CallPattern
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdicts.verdict import Reason, Verdict

@@ -10,10 +10,10 @@ import pytest
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.nemesis.fault import Outcome
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import Aim, Crash, LastCall

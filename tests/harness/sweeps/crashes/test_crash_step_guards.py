@@ -8,11 +8,10 @@ from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import StartFailed
-from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested, Mechanism
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import RunLost, Warned
 from splitbrain.harness.core.nemesis.fault import Outcome
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.planning.crash_needs import get_effect

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.verdicts.verdict import Reason

@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock, MagicMock, call
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.run import SweepProgress
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_PRODUCED, Crash, SweepSettings

@@ -19,11 +19,11 @@ from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.cluster import Basis, Change
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, Replacement
 from splitbrain.harness.core.protocols.site import Node
 

@@ -15,8 +15,8 @@ from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_
 from splitbrain.harness.clusters.docker.network.address_restore import NetworkAddresses
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.addresses import ADDRESS_EFFECT, ONLY_IN_COPY, Move
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 
 def describe_moving(engine: Engine, is_copy: bool) -> Mechanism:

@@ -15,10 +15,11 @@ from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.cluster import LeftBroken
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.projects import ProjectDown, RecreationDoubt
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import RECREATION_EFFECT, STEP_LIMIT_S
 from splitbrain.harness.core.util.formatting import format_name_list
 

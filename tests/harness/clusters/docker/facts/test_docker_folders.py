@@ -12,9 +12,9 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage, record_damage
 from splitbrain.harness.clusters.docker.facts.folders import describe_folders
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.protocols.cluster import NodeLocation
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.bit_flip import BitFlip
 

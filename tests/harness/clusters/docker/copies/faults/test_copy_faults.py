@@ -11,9 +11,9 @@ from splitbrain.harness.clusters.docker.copies.disks import disks
 from splitbrain.harness.clusters.docker.copies.disks.disks_folders import guess_data_folders
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.copies import Copy, DiskRequest
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.run.planning.disk_needs import build_disk_request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
