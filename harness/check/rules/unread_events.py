@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.events import cluster, exits, faults, load, projects, recovery, run, subject
+from splitbrain.harness.core.events import cluster, exits, faults, load, primaries, projects, recovery, run, subject
 from splitbrain.harness.core.events.base import Damaged, UnknownEvent
 from splitbrain.harness.core.events.codec import KINDS
 from splitbrain.harness.core.verdicts.rulings import ALL, Doubt
@@ -25,10 +25,26 @@ VOIDING = (
     projects.ChangeDoubt,
     projects.RecreationDoubt,
 )
-LOWERING_PROMISES = (cluster.NodesApart, load.SparseKeys, subject.Overwrites, subject.Promised, subject.Waived)
+LOWERING_PROMISES = (cluster.NodesApart, load.Shards, load.SparseKeys, subject.Overwrites, subject.Promised, subject.Waived)
 EXPLAINING_ABSENCES = (cluster.HostLost, exits.ExitByOthers, exits.MayExit, exits.StartFailed, recovery.Retired)
-EXPLAINING_OUTAGES = (faults.AgentLost, faults.ClientRelayLost, load.ClientsPaused, run.EngineStalled, run.Overloaded, run.Stalled)
-EXPLAINING_MISSING_DATA = (recovery.FinalReadsCut, recovery.FinalWaitEnded, recovery.LateWritesAwaited, run.Interrupted)
+EXPLAINING_OUTAGES = (
+    faults.AgentLost,
+    faults.ClientRelayLost,
+    load.ClientsPaused,
+    load.DatabaseProbed,
+    load.WritesHeld,
+    primaries.FailoverTimes,
+    run.EngineStalled,
+    run.Overloaded,
+    run.Stalled,
+)
+EXPLAINING_MISSING_DATA = (
+    recovery.FinalReadsCut,
+    recovery.FinalWaitEnded,
+    recovery.LateWritesAwaited,
+    recovery.WritesInDoubt,
+    run.Interrupted,
+)
 EXCUSING_KINDS = frozenset({*VOIDING, *LOWERING_PROMISES, *EXPLAINING_ABSENCES, *EXPLAINING_OUTAGES, *EXPLAINING_MISSING_DATA})
 
 

@@ -6,7 +6,9 @@ from splitbrain.harness.core.verdicts.verdict import Verdict
 from testkit.harness.decisions import decide_on
 
 
-@pytest.mark.parametrize("kind", ["data-discarded", "stray-load", "tracer-lost", "may-exit", "promised", "of-a-later-release"])
+@pytest.mark.parametrize(
+    "kind", ["data-discarded", "stray-load", "tracer-lost", "may-exit", "promised", "writes-held", "writes-in-doubt", "of-a-later-release"]
+)
 def test_an_unread_event_that_may_be_an_excuse_voids_the_findings(kind):
     results = decide_on({"set": Verdict(False)}, [{"event": kind}])
     assert (results.valid, [reason.code for reason in results.reasons]) == ("unknown", ["unread-excuse"])
