@@ -116,7 +116,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     env_file: list[str] = []  # this and the next are options of Compose, for a copy
     project_directory: str = ""
     named_path: str = ""  # the folder or single file that `compose` named, for which Compose may choose other `compose_files`
-    failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/planning/failures.py)
+    failure: str = ""  # for a row of an assessment: the only episode of the default (harness/core/failures/)
     crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
     apply: str = ""  # an override that the copy starts without; the row `apply` applies it
     tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place

@@ -294,7 +294,8 @@ def test_the_names_that_decide_the_order_exist():
 @pytest.mark.slow
 def test_the_command_returns_its_verdict_and_the_compiler_goes_on_without_the_history(tmp_path, folder):
     start = (
-        "from splitbrain.harness.check import background_compiler, first_check; from splitbrain.harness.core.util import live_runs\n"
+        "from splitbrain.harness.check.jobs import background_compiler, first_check\n"
+        "from splitbrain.harness.core.util import live_runs\n"
         f"live_runs.MARKER_PATH = {live_runs.MARKER_PATH!r}\n"
         "background_compiler.has_spare_core, background_compiler._lower_priority = lambda: True, lambda pid: None\n"
         "first_check.MIN_PLAIN_TIME_S, first_check._should_race = 0, lambda size: False\n"

@@ -472,7 +472,7 @@ def is_compiling(pid):
 @pytest.mark.parametrize("platform", ["linux", "darwin"])
 def test_no_compiler_outlives_the_command(tmp_path, number, platform):
     start = (
-        "import types; from splitbrain.harness.check import first_check; from splitbrain.harness.core.util import child_process\n"
+        "import types; from splitbrain.harness.check.jobs import first_check; from splitbrain.harness.core.util import child_process\n"
         f"first_check.background_compiler.has_spare_core, first_check.live_runs.MARKER_PATH = lambda: True, {live_runs.MARKER_PATH!r}\n"
         "first_check._is_decided = lambda case, results: False\n"  # so the command cannot end before the compiler
         f"child_process.sys = types.SimpleNamespace(platform={platform!r})\n"
