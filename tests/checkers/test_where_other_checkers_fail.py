@@ -145,6 +145,7 @@ def test_12_invalid_cas_registers(name):
 
 
 @pytest.mark.slow
+@pytest.mark.forks
 @pytest.mark.parametrize("clients", [20, 100])
 def test_13_many_clients_on_unique_values(clients):
     """Porcupine: out of time at 20 clients."""

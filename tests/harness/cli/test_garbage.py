@@ -11,7 +11,7 @@ from splitbrain.harness.history.write import write_history
 from tests.checkers.corpora import CORPORA
 from tests.harness.cli.garbage import garbage
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.forks]
 
 LONG_BATCHES = [pytest.param(seed, 500, marks=pytest.mark.long) for seed in range(4)]
 

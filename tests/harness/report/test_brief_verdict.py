@@ -62,6 +62,7 @@ def test_stored_runs_of_earlier_releases(archive, tmp_path, monkeypatch, capsys)
 
 
 @pytest.mark.slow
+@pytest.mark.forks
 @pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histories of others are not beside this checkout")
 def test_recorded_histories_of_others(monkeypatch, capsys):
     monkeypatch.chdir(CORPORA)
