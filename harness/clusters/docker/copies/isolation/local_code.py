@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 Span = tuple[int, int]
 COMMENT_LINE = re.compile(r"^\s*#.*", re.MULTILINE)  # also in Python, Ruby and files of variables
 FEEDS_DOCKER = re.compile(r"""\bdocker\b[^;&]*<<-? *["']?\w""")
-CLOSING_LINE = re.compile(r"\s*\w+$", re.MULTILINE)  # the parser also ends a document at a line that only begins with its tag
+OPENING = re.compile(r"<<-? *([^\s;&|<>()]+)")
+CONTINUATION = re.compile(r"(?<!\\)((?:\\\\)*)\\\n")  # a backslash that is not escaped itself
 SEPARATOR = re.compile(r"[;&|\n]")
 
 
@@ -27,7 +28,7 @@ def strip_script(text: str) -> str:
 
     Such a document is for a program in a container, where localhost is that container.
     """
-    script = COMMENT_LINE.sub("", text).replace("\\\n", " ")
+    script = CONTINUATION.sub(r"\1 ", COMMENT_LINE.sub("", text))
     return _replace_spans(script, _locate_docker_input(script), "")
 
 
@@ -77,7 +78,21 @@ def _list_texts(script: str) -> list[Node]:
     """Return the outermost quoted texts and here-documents that are complete. Each may be a script itself."""
     types = (*QUOTED, HERE_DOCUMENT)
     nodes = (node for node in walk_tree(parse_script(script), types) if node.type in types and not node.has_error)
-    return [node for node in nodes if node.type in QUOTED or CLOSING_LINE.match(script, node.end_byte)]
+    return [node for node in nodes if node.type in QUOTED or _ends_at_its_tag(script, node)]
+
+
+def _ends_at_its_tag(script: str, document: Node) -> bool:
+    """Return whether the shell ends a here-document where the parser does.
+
+    The parser misreads a tag as in `<<EOF|cat`, and stops at a line that only begins with one. A tag may also have been joined to the
+    line before it, although a quoted document has no continued lines.
+    """
+    opening = OPENING.search(script, (document.parent or document).start_byte, document.start_byte)
+    if opening is None:
+        return False
+    tag = re.escape(re.sub(r"""["'\\]""", "", opening[1]))
+    closing = re.compile(rf"(?<!\S){tag}$", re.MULTILINE).search(script, document.start_byte)
+    return closing is not None and closing.start() >= document.end_byte and not script[document.end_byte : closing.start()].strip()
 
 
 def _replace_spans(text: str, spans: Iterable[Span], replacement: str) -> str:
