@@ -9,6 +9,7 @@ import pytest
 from splitbrain.harness.clusters.attached.facts import add_named_files
 from splitbrain.harness.clusters.docker.copies.disks.disks_folders import guess_data_folders
 from splitbrain.harness.clusters.survey.detection import detect_systems
+from splitbrain.harness.core.decisions.target_loading import find_target_for_url, load_target_class
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.settings import registry
@@ -69,7 +70,7 @@ COMMAND, FILES = "ledgerd ledger.ini", {"/srv/ledger.ini": "sync=never"}
 
 
 def forget_packages():
-    for cached in (registry._read_entry_points, registry._get_entry_points, registry.collect_from_targets):
+    for cached in (registry._read_entry_points, registry._get_entry_points, registry.collect_from_targets, registry._warn_once):
         cached.cache_clear()
 
 
@@ -119,10 +120,29 @@ def test_a_change_to_a_program_that_no_target_knows_is_not_written():
     assert (override.file, list(override.unapplied)) == ("", ["Fix it"])
 
 
-def test_declarations_that_cannot_be_loaded_are_not_ignored():
-    Path("ledgerd/server_programs.py").write_text("import a_missing_library")
-    with pytest.raises(UsageError, match=r"ledgerd.*a_missing_library"):
-        guess_data_folders({"command": COMMAND}, {})
+@pytest.mark.parametrize(
+    ("module", "code", "cause"),
+    [
+        ("server_programs", "import a_missing_library", "a_missing_library"),
+        ("target", "import a_missing_library", "a_missing_library"),
+        ("target", "Ledgerd.list_caveats = lambda self: ()", "list_caveats"),
+    ],
+)
+def test_a_broken_target_is_refused_and_other_systems_get_one_warning(module, code, cause, capsys):
+    Path(f"ledgerd/{module}.py").write_text(f"{PACKAGE[f'ledgerd/{module}.py']}{code}")
+    with pytest.raises(UsageError, match=cause):
+        load_target_class("ledgerd")
+    container = Container(name="db", service="db", image="redis", processes=(("redis-server",),))
+    assert [system.target for system in detect_systems({"n1": container})] == ["redis"]
+    assert find_target_for_url("amqp://db") == "rabbitmq"
+    assert guess_data_folders({"command": "redis-server --dir /data"}, {}) == ["/data"]
+    assert capsys.readouterr().err.count(cause) == 1
+
+
+def test_a_target_with_a_built_in_name_replaces_the_class_and_keeps_what_is_known_of_the_server():
+    Path("ledgerd-1.dist-info/entry_points.txt").write_text("[splitbrain.targets]\nredis = ledgerd.target:Ledgerd\n")
+    assert load_target_class("redis").__name__ == "Ledgerd"
+    assert guess_data_folders({"command": "redis-server --dir /data"}, {}) == ["/data"]
 
 
 def test_finding_the_repairs_imports_no_client_library_and_no_other_target():

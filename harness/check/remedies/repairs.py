@@ -18,7 +18,7 @@ BROKEN_NODE_TYPES = frozenset({"not-recovered", "unexpected-exit"})
 
 def list_repairs() -> list[Repair]:
     """Return those of all registered targets, in the order in which a verdict names them."""
-    return sorted(collect_from_targets("known_repairs", "REPAIRS"), key=lambda repair: MECHANISMS.index(repair.mechanism))
+    return sorted(collect_from_targets("known_repairs"), key=lambda repair: MECHANISMS.index(repair.mechanism))
 
 
 def select_repairs(case: Case, results: Results, evidence: Evidence, risks: Sequence[FoundRisk]) -> list[Fix]:

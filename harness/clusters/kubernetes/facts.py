@@ -28,11 +28,10 @@ from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
 from splitbrain.harness.clusters.kubernetes.secret_values import describe_secrets
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection
 from splitbrain.harness.clusters.survey.detection import can_detect
-from splitbrain.harness.core.decisions.target_loading import load_target_class
+from splitbrain.harness.core.decisions.target_loading import list_usable_targets, load_target_class
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.secrets.secret_search import Settings, register_settings
-from splitbrain.harness.core.settings.registry import list_registered
 
 MAX_PARALLEL_COMMANDS = 8
 # $1 separates the sections: environment, sockets, then one for each process. $2 is set if other containers' processes are visible too.
@@ -97,7 +96,7 @@ def map_addresses(inspected: Mapping[str, PodFacts]) -> dict[str, str]:
 
 def _choose_main(containers: Mapping[str, Container], target: Target | type[Target] | None) -> tuple[str, bool]:
     """Return the container with a known system's server, else with any part of one, else the first; and whether it has a server."""
-    targets = [*([target] if target is not None else []), *map(load_target_class, list_registered("targets"))]
+    targets = [*([target] if target is not None else []), *map(load_target_class, list_usable_targets())]
     found = [(name, each.recognise(container)) for each in filter(can_detect, targets) for name, container in containers.items()]
     instances = [(name, instance.serves) for name, instance in found if instance is not None]
     return max(instances, key=lambda each: each[1], default=(next(iter(containers)), False))

@@ -14,12 +14,11 @@ import msgspec
 
 from splitbrain.harness.clusters.survey.connections import select_used, shows_connections
 from splitbrain.harness.clusters.survey.logins import adopt_logins
-from splitbrain.harness.core.decisions.target_loading import load_target_class, register_option_secrets
+from splitbrain.harness.core.decisions.target_loading import list_usable_targets, load_target_class, register_option_secrets
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
-from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS
 from splitbrain.harness.core.util.proxies import DATABASE_PROXIES
 
@@ -86,7 +85,7 @@ def detect_systems(containers: Mapping[str, Container], own: str = "") -> list[D
     `own` is a target to try in addition to the registered ones, such as a user's file.
     """
     instances_by_target: dict[str, Mapping[str, Instance]] = {}
-    for name in dict.fromkeys([own] * bool(own) + list(list_registered("targets"))):
+    for name in dict.fromkeys([own] * bool(own) + list_usable_targets()):
         target = load_target_class(name)
         if can_detect(target) and (instances := detect_instances(target, containers)):
             instances_by_target[name] = instances

@@ -12,7 +12,14 @@ from splitbrain.harness.core.protocols.target import Target, get_declared_option
 from splitbrain.harness.core.secrets.masking import find_passwords, mask_option, register_secrets
 from splitbrain.harness.core.settings.env_options import resolve_secrets
 from splitbrain.harness.core.settings.options import read_options
-from splitbrain.harness.core.settings.registry import Untrusted, find, list_registered
+from splitbrain.harness.core.settings.registry import (
+    Untrusted,
+    check_declarations,
+    find,
+    leave_out_if_broken,
+    list_installed_targets,
+    list_registered,
+)
 from splitbrain.harness.core.settings.urls import SECRET_NAME, SERVER_NAME, Server, parse_url
 from splitbrain.harness.core.util.removed_members import reject_removed_members
 from splitbrain.harness.core.util.user_code import reject_async_hooks
@@ -39,12 +46,24 @@ def load_target_class(name: str) -> type[Target]:
         raise UsageError(f"{name} is not a target", way_out="a target is a subclass of splitbrain.Target; see examples/")
     reject_async_hooks(cls, Target)
     reject_removed_members(cls, REMOVED_MEMBERS)
+    check_declarations(name)
     return cls
+
+
+def list_usable_targets() -> list[str]:
+    """Return the names of the registered targets, sorted. An installed one that cannot be loaded is left out with a warning."""
+    installed = list_installed_targets()
+    usable = set(list_registered("targets")) - {entry_point.name for entry_point in installed}
+    for entry_point in installed:
+        with leave_out_if_broken(entry_point):
+            load_target_class(entry_point.name)
+            usable.add(entry_point.name)
+    return sorted(usable)
 
 
 def find_target_for_url(text: str) -> str:
     """Return the name of the registered target that takes this URL. Raise UsageError if there is none."""
-    scheme, names = parse_url(text).scheme, list_registered("targets")
+    scheme, names = parse_url(text).scheme, list_usable_targets()
     schemes: set[str] = set()
     for name in sorted(names, key=lambda name: not scheme.startswith(name)):  # the likely one first, so that few are imported
         if scheme in (declared := load_target_class(name).url_schemes):

@@ -132,7 +132,7 @@ class ServerProgram:
 
 def list_server_programs() -> Sequence[ServerProgram]:
     """Return those of all registered targets."""
-    return collect_from_targets("server_programs", "SERVER_PROGRAMS")
+    return collect_from_targets("server_programs")
 
 
 def list_step_logins() -> list[StepLogin]:

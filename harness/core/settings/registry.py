@@ -20,12 +20,17 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.install import install_hint, uninstall_hint
 from splitbrain.harness.core.util.user_code import register_user_file
 
 GROUP_PREFIX = "splitbrain."
 BUILTIN_TARGETS = "splitbrain.targets"
+DECLARED_LISTS = {  # an optional module beside a target's own -> the list in it
+    "fix_writers": "FIX_WRITERS",
+    "known_repairs": "REPAIRS",
+    "server_programs": "SERVER_PROGRAMS",
+}
 KINDS = ("targets", "workloads", "clusters", "faults", "checkers", "models", "schedules", "consistency", "parts", "formats")
 KIND_TESTS: dict[str, Callable[[Any], bool]] = {  # decides the kind of a class in a user's file
     "workloads": lambda value: hasattr(value, "load") and hasattr(value, "judges"),
@@ -117,7 +122,12 @@ def list_registered(kind: str) -> list[str]:
 
 def is_registered(kind: str, name: str) -> bool:
     """Return whether `find` knows the name. Hyphens and underscores are interchangeable."""
-    return any(spelling in _get_entry_points(kind) for spelling in (name, name.replace("-", "_"), name.replace("_", "-")))
+    return _get_entry_point(kind, name) is not None
+
+
+def _get_entry_point(kind: str, name: str) -> EntryPoint | None:
+    known = _get_entry_points(kind)
+    return next((known[spelling] for spelling in (name, name.replace("-", "_"), name.replace("_", "-")) if spelling in known), None)
 
 
 def collect_declarations(kind: str, constant: str) -> dict[str, Any]:
@@ -135,18 +145,58 @@ def collect_declarations(kind: str, constant: str) -> dict[str, Any]:
 
 
 @cache
-def collect_from_targets(module: str, constant: str) -> tuple[Any, ...]:
-    """Return the items of `constant` in the module of this name, from each registered target whose package has one.
+def collect_from_targets(module: str) -> tuple[Any, ...]:
+    """Return the items that the targets' packages declare in this one of `DECLARED_LISTS`. No other target is imported.
 
-    No other target is imported. Raise UsageError if such a module cannot be loaded, since what it declares may protect the user's data.
+    A built-in target's count even if an installed one has its name. An installed module that cannot be loaded is left out with a warning.
     """
-    declaring = {_find_beside(entry_point.module, module): entry_point for _, entry_point in sorted(_get_entry_points("targets").items())}
+    targets = sorted([*_list_builtin_targets(), *_get_entry_points("targets").values()], key=lambda entry_point: entry_point.name)
+    declaring = {_find_beside(entry_point.module, module): entry_point for entry_point in targets}
     declaring.pop("", None)
     items: list[Any] = []
-    for name, entry_point in declaring.items():
-        with _blame_package(entry_point):
-            items += getattr(importlib.import_module(name), constant)
+    for entry_point in declaring.values():
+        with leave_out_if_broken(entry_point):
+            items += _load_declared(entry_point, module)
     return tuple(items)
+
+
+def check_declarations(target: str) -> None:
+    """Raise UsageError if what an installed target declares cannot be loaded, since that may protect its system's data."""
+    entry_point = _get_entry_point("targets", target)
+    if entry_point is not None and not _is_builtin(entry_point):
+        for module in DECLARED_LISTS:
+            _load_declared(entry_point, module)
+
+
+def list_installed_targets() -> list[EntryPoint]:
+    """Return the entry points of the targets that other packages add."""
+    return [entry_point for entry_point in _get_entry_points("targets").values() if not _is_builtin(entry_point)]
+
+
+@contextmanager
+def leave_out_if_broken(entry_point: EntryPoint) -> Iterator[None]:
+    """Turn a UsageError about an installed target into a warning, so that it does not stop the runs of other systems."""
+    try:
+        yield
+    except UsageError as error:
+        if _is_builtin(entry_point):
+            raise
+        _warn_once(f"the target {entry_point.name} is left out: {error}")
+
+
+@cache
+def _warn_once(text: str) -> None:
+    print(escape_lines(f"warning: {text}"), file=sys.stderr, flush=True)
+
+
+def _is_builtin(entry_point: EntryPoint) -> bool:
+    return entry_point.module.startswith(f"{BUILTIN_TARGETS}.")
+
+
+def _load_declared(entry_point: EntryPoint, module: str) -> list[Any]:
+    name = _find_beside(entry_point.module, module)
+    with _blame_package(entry_point):
+        return list(getattr(importlib.import_module(name), DECLARED_LISTS[module])) if name else []
 
 
 def _find_beside(entry_module: str, module: str) -> str:
@@ -173,14 +223,7 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
         raise UntrustedCodeError([name])
     if (file := split_file(name)) is not None:
         return _find_in_file(Path(file[0]), file[1].lstrip(":"), kind, accept)
-    entry_point = next(
-        (
-            _get_entry_points(kind)[spelling]
-            for spelling in (name, name.replace("-", "_"), name.replace("_", "-"))
-            if spelling in _get_entry_points(kind)
-        ),
-        None,
-    )
+    entry_point = _get_entry_point(kind, name)
     if entry_point is not None:
         return _load_entry_point(entry_point)
     if ":" in name:

@@ -65,7 +65,7 @@ class FixWriter:
 
 def list_writers() -> Sequence[FixWriter]:
     """Return those of all registered targets."""
-    return collect_from_targets("fix_writers", "FIX_WRITERS")
+    return collect_from_targets("fix_writers")
 
 
 def find_writer(program: str) -> FixWriter:

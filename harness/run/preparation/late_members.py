@@ -10,11 +10,10 @@ import msgspec
 from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.survey.detection import find_proxy_program
 from splitbrain.harness.core.decisions.system_files import FileTarget
-from splitbrain.harness.core.decisions.target_loading import load_target_class
+from splitbrain.harness.core.decisions.target_loading import list_usable_targets, load_target_class
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
-from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.launchers import is_idle, name_program, strip_launchers
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, split_calls
 
@@ -24,7 +23,7 @@ def may_get_server(container: Container) -> bool:
     if find_proxy_program(container) or is_idle(" ".join(argv) for argv in container.processes):
         return False
     # If a target was named, the running servers of all other systems are among the unknown containers.
-    return not any(load_target_class(name).recognise(container) for name in list_registered("targets"))
+    return not any(load_target_class(name).recognise(container) for name in list_usable_targets())
 
 
 def runs_starter(container: Container) -> bool:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from splitbrain.harness.clusters.survey.admission import STARTING, STARTUP_LIMIT_S, STARTUP_POLL_S, StartupWait
 from splitbrain.harness.clusters.survey.connections import has_name, names_host
 from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
+from splitbrain.harness.core.decisions.target_loading import list_usable_targets
 from splitbrain.harness.core.errors import StartingError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
-from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.launchers import is_idle, name_program
@@ -109,7 +109,7 @@ def _list_late_members(plan: Plan, project: ProjectReport, began: float) -> list
     """Return each sign that a system will get more members. Weak evidence gets a short time, which `ready_timeout` does not extend."""
     stalled = plan.copy.stalled if plan.copy is not None else {}
     candidates = [each for each in project.unknown if each.service not in stalled and late_members.may_get_server(each)]
-    targets = [plan.target] if plan.target else list(list_registered("targets"))
+    targets = [plan.target] if plan.target else list_usable_targets()
     strong, weak = [], []  # each a reason, and the start of the container that it is about
     for container in candidates:
         is_expected = any(_is_expected(container, system, project) for system in project.systems)

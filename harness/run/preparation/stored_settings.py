@@ -18,13 +18,12 @@ from splitbrain.harness.clusters.docker.copies.settings.settings_files import li
 from splitbrain.harness.clusters.docker.copies.settings.settings_writer import SettingsWriter
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.labels import SERVICE
-from splitbrain.harness.core.decisions.target_loading import load_target_class
+from splitbrain.harness.core.decisions.target_loading import list_usable_targets, load_target_class
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy, SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import Files, HasStoredSettings, StoredSettings
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings
@@ -69,7 +68,7 @@ class Difference(NamedTuple):
 
 def list_kinds() -> list[StoredSettings]:
     """Return what all targets declare. Which of them a service runs is not known before its start."""
-    targets: list[object] = [load_target_class(name) for name in list_registered("targets")]
+    targets: list[object] = [load_target_class(name) for name in list_usable_targets()]
     return list(dict.fromkeys(kind for target in targets if isinstance(target, HasStoredSettings) for kind in target.stored_settings))
 
 
