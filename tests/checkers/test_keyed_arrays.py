@@ -202,6 +202,21 @@ def test_random_containers_get_the_same_result(name, options):
     assert seen[True] and seen[False], seen
 
 
+def test_a_crashed_remove_is_available_again_after_a_dead_end():
+    lines = [
+        (0, "invoke", "enqueue", 1),
+        (1, "invoke", "dequeue", None),
+        (0, "ok", "enqueue", 1),
+        (1, "info", "dequeue", None),
+        (2, "invoke", "dequeue", None),
+        (0, "invoke", "enqueue", 2),
+        (0, "ok", "enqueue", 2),
+        (2, "ok", "dequeue", None),
+    ]
+    ops = [Op(at, at, process, type_, f, {"key": "k", "value": value}) for at, (process, type_, f, value) in enumerate(lines)]
+    assert not find_suspect_containers(with_table(History(ops)), "queue", False).history.ops
+
+
 def generate_shop(dice):
     """Return the calls on some offers, by three processes. An answer is rarely wrong, so that an offer seldom breaks two rules."""
     ops, pending, shop = [], {}, {}

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.linearizable import verify_witness
+from splitbrain.checkers.linearizable.operations import CAS, FAILED_CAS, HELD, READ, WRITE
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
@@ -409,6 +410,29 @@ def test_verifier_rejects_false_witnesses():
     assert not verifies([])
     assert not verifies([*quotes, {**quotes[0], "call": 999}])
     assert not verifies([*quotes, quotes[0]])
+
+
+@pytest.mark.parametrize(
+    ("lines", "quote"),
+    [
+        ("1 invoke read null\n1 ok read 5", {"f": READ, "a": 5, "b": None}),
+        ("1 invoke cas [5, 1]\n1 ok cas [5, 1]", {"f": CAS, "a": 5, "b": 1}),
+        ("1 invoke cas [1, 2]\n1 fail cas [1, 2]", {"f": FAILED_CAS, "a": 1, "b": 2}),
+    ],
+    ids=["read", "cas", "failed cas"],
+)
+def test_verifier_rejects_an_observation_during_the_held_read(lines, quote):
+    # The observation saw the write of 5, which the witness omits.
+    recorded = history(f"0 invoke write 5\n0 ok write 5\n0 invoke read null\n{lines}\n1 invoke write 1\n1 ok write 1\n0 ok read 1")
+    options = {"model": "cas-register", "initial": 1, "failed_cas": "observes"}
+    assert check(recorded, **options).valid is True
+    quotes = [
+        {"f": HELD, "a": 1, "b": None, "call": 2, "ret": 7},
+        {**quote, "call": 3, "ret": 4},
+        {"f": WRITE, "a": 1, "b": None, "call": 5, "ret": 6},
+    ]
+    anomaly = get_only_anomaly(check(STALE))
+    assert not verify_witness(recorded, msgspec.structs.replace(anomaly, witness={**anomaly.witness, **options, "operations": quotes}))
 
 
 def test_history_without_observations_is_unknown():

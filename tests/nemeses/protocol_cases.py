@@ -48,8 +48,8 @@ def start_call(stream, end=0):
     return http2(HEADERS, stream, b"\x83\x84\x86", 4) + http2(DATA, stream, b"order 17", end)
 
 
-def start_grpc(stream, method):
-    headers = Encoder().encode({":method": "POST", ":path": f"/shop.Orders/{method}", "content-type": "application/grpc"})
+def start_grpc(stream, method, content_type="application/grpc"):
+    headers = Encoder().encode({":method": "POST", ":path": f"/shop.Orders/{method}", "content-type": content_type})
     return http2(HEADERS, stream, headers, 4) + http2(DATA, stream, bytes(5), 1)
 
 
@@ -132,6 +132,13 @@ BUILT = {
     "http/2 whose server speaks first": (
         talk(None, http2(SETTINGS, body=bytes(6)), PREFACE + start_call(1, 1), CONTROL, CONTROL, start_answer(1) + end_call(1)),
         ["POST / [effect] -> 200 OK (data)"],
+    ),
+    "grpc that names its encoding": (
+        talk(
+            PREFACE + start_grpc(1, "Pay", "application/grpc+proto"),
+            http2(HEADERS, 1, Encoder().encode({":status": "200", "grpc-status": "0"}), 5),
+        ),
+        ["gRPC /shop.Orders/Pay [effect] -> OK"],
     ),
     "grpc behind a proxy that fails": (
         talk(PREFACE + start_grpc(1, "Pay"), http2(HEADERS, 1, Encoder().encode({":status": "502"}), 4) + http2(DATA, 1, b"<html>", 1)),

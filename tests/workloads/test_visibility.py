@@ -40,6 +40,12 @@ def test_every_reader_reads_every_key_about_as_often():
     assert len(pairs) == 9 * 3 and min(pairs.values()) > 1800 / 27 / 2
 
 
+@pytest.mark.parametrize("concurrency", [2, 3])
+def test_one_thread_reads_even_if_each_could_write_to_a_node_of_its_own(concurrency):
+    history = simulate(clients(limit(60, load(concurrency))), perfect, concurrency)
+    assert {op.process for op in history if op.f == "read"} == {concurrency - 1}
+
+
 def test_one_thread_cannot_write_and_read():
     with pytest.raises(UsageError, match="at least two threads, a writer and a reader"):
         load(1)

@@ -3,6 +3,7 @@
 import pytest
 
 from splitbrain.nemeses.intercept.protocols.deliveries import hash_id
+from splitbrain.nemeses.intercept.protocols.exchange import Exchange
 from splitbrain.nemeses.intercept.protocols.redis_commands import describe_command
 from splitbrain.nemeses.intercept.protocols.sql import parse_query
 from splitbrain.nemeses.intercept.protocols.transactions import Session
@@ -133,6 +134,13 @@ def test_delivery_ids_of_http(line, headers, body, expected):
 def test_each_job_has_its_own_delivery_id(case, verb):
     ids = [each.delivery_id for each in replay_all(CASES[case][0]) if verb in each.name]
     assert ids and all(ids) and len(set(ids)) == len(ids)
+
+
+def test_a_transaction_has_the_first_delivery_id_of_its_members():
+    whole = Exchange("MULTI")
+    for delivery_id in ("", "first", "second"):
+        whole.include(Exchange("LPUSH jobs", delivery_id=delivery_id))
+    assert whole.delivery_id == "first"
 
 
 def test_the_log_has_tables_and_delivery_ids():

@@ -41,6 +41,12 @@ from tests.nemeses.protocol_cases import (
 from tests.nemeses.recording_relay import CLIENT, SERVER, describe, record, replay, split, unpack
 
 
+@pytest.mark.parametrize("case", CASES)
+def test_each_conversation_gives_its_exchanges(case):
+    connections, expected = CASES[case]
+    assert [describe(exchange) for exchange in replay_all(connections)] == expected
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_any_split_gives_the_same_exchanges(case):

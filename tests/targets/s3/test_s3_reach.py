@@ -248,6 +248,19 @@ def test_mishandled_conditions_are_named(statuses, defect):
     assert defect in found and bool(found) == bool(defect)
 
 
+def test_ignored_conditions_explain_a_violation_only_once_a_client_has_sent_one():
+    with imitate_store({"GET": (404, "<Error><Code>NoSuchKey</Code></Error>")}) as (url, _):
+        target, site = open_target(url)
+        access = target.access(site.nodes[0], site, 30)
+        asyncio.run(target.set_up(site))
+        with contextlib.closing(target.client(access)) as client:
+            client.open()
+            client.write("k", 1)
+            assert asyncio.run(target.figures(access)).keys() == {"warning"}
+            assert client.cas("other", None, 2)
+            assert asyncio.run(target.figures(access)).keys() == {"warning", "explains"}
+
+
 @pytest.mark.cluster
 @pytest.mark.slow
 @needs_micromamba

@@ -188,6 +188,11 @@ def test_both_diagrams_mark_each_fault(fault, point, marks):
     assert [each.text for each in ElementTree.fromstring(draw_sequence(trial)).iterfind(".//text[@class='sb-kind']")] == marks
 
 
+def test_a_held_message_has_a_bar_until_its_release():
+    (bar,) = ElementTree.fromstring(draw_sequence(make_trial("race", COMMIT))).iterfind(".//rect[@class='sb-hold']")
+    assert float(bar.get("height")) > 0
+
+
 def test_answer_that_is_apart_from_its_request_names_it():
     trial = make_trial(points=[PUSH, POP])
     trial.messages[0].answered_s = 0.025

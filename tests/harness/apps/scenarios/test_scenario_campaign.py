@@ -83,6 +83,20 @@ def test_a_race_is_confirmed_at_once_and_its_replay_fails(monkeypatch):
     assert list_findings(replayed) == ["race: wallets"]
 
 
+def test_each_pattern_that_breaks_one_rule_is_confirmed_at_once(monkeypatch):
+    async def fail_if_overtaken(app, wallet):
+        balance = await app.send("api db", "SELECT wallets", wallet, lambda: wallet["balance"])
+        await pay(app, wallet)
+        return 200 if wallet["balance"] == balance - 1 else 500
+
+    app = SimulatedApplication(pay=fail_if_overtaken)
+    app.run(monkeypatch, build_scenario("pay", "ab", rule={"no request fails": "unsure == 0"}))
+    faulted = [each for each in app.log.trials if each.injections]
+    for fault in ("race", "lost-answer"):
+        first = next(index for index, each in enumerate(faulted) if each.injections[0].fault == fault)
+        assert faulted[first + 1].repeats == faulted[first].number
+
+
 def test_a_scenario_that_does_not_work_leaves_the_others_running(monkeypatch):
     handlers = {"gone": refuse, "idle": do_nothing, "pay": pay, "race": pay_carelessly}
     results = SimulatedApplication(**handlers).run(monkeypatch, build_scenario("gone"), build_scenario("pay"))

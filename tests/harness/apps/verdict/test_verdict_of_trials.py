@@ -236,6 +236,13 @@ def test_race_that_did_too_much_has_both_amounts_in_its_title(place, actual, usu
     assert said in describe_finding(make_finding(difference))
 
 
+def test_a_place_with_the_usual_amount_is_no_excess():
+    orders, stock = Place("db", "orders", "add"), Place("db", "items", "update", "stock")
+    usual = {orders: [("", 1)], stock: [("", -1)]}
+    assert describe_excess([orders, stock], usual, usual) is None
+    assert "items.stock" in describe_excess([orders, stock], usual | {stock: [("", -2)]}, usual)[0]
+
+
 @pytest.mark.parametrize(
     ("trial", "routes", "requests"),
     [

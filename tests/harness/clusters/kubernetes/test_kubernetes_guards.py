@@ -11,6 +11,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.kubernetes import guards, selection
 from splitbrain.harness.clusters.kubernetes.declared import expand_references
 from splitbrain.harness.clusters.kubernetes.facts import inspect_pods
+from splitbrain.harness.clusters.kubernetes.kubectl import KubectlError
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.project import is_reachable_on_loopback
 from splitbrain.harness.clusters.survey.detection import detect_systems
@@ -143,6 +144,16 @@ def test_a_new_agent_namespace_is_removed_if_it_refuses_the_pod(mock):
     with pytest.raises(SetupError, match="a webhook denies hostPID"):
         admit()
     assert list(mock.load()["namespaces"]) == ["shop"]
+
+
+@pytest.mark.parametrize(
+    ("stderr", "says"), [(EXPIRED, "has expired"), ("The connection to the server mock.invalid:6443 was refused", "does not answer")]
+)
+def test_a_lost_connection_is_not_taken_for_a_refusal_of_the_agent_pod(mock, stderr, says):
+    mock.state["failures"] = {"--dry-run": stderr}
+    mock.save()
+    with pytest.raises(KubectlError, match=says):
+        admit()
 
 
 @pytest.mark.parametrize(("field", "says"), [("api_server", "was made on before, but"), ("namespace_uid", "another namespace called shop")])

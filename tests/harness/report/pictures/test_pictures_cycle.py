@@ -95,6 +95,20 @@ def test_lost_update_is_drawn_as_the_cycle_that_it_implies(checker, f, read, arr
     assert read_arrows(draw_type(checker, history, "lost-update")) == arrows
 
 
+def test_each_case_of_an_open_write_order_names_the_order_that_it_draws():
+    txns = [["w", "x", 1], ["w", "y", 1]], [["w", "x", 2], ["w", "y", 2]], [["r", "x", 1], ["r", "y", 2]]
+    history = make_history(*run_at_once(*txns))
+    results = check(Serial(), history, "serializable")
+    cases = draw(results.anomalies[0], history, results).iter("details")
+    (case,) = (case for case in cases if "write-read" not in read_text(case))  # the cycle of the two writers alone
+    values = {box[:2]: re.search(r"write x (\d)", box)[1] for box in read_texts(case, "sb-txn")}
+    assumed = []
+    for one, key, order, other in re.findall(r"(T\d) wrote (\w) (before|after) (T\d)", case.findtext("summary")):
+        first, second = (one, other) if order == "before" else (other, one)
+        assumed.append((f"write {key} {values[first]}", f"write {key} {values[second]}"))
+    assert sorted(assumed) == sorted(read_arrows(case))
+
+
 def test_anomaly_without_a_cycle_highlights_the_operations_on_its_key():
     read = [["r", "y", []], ["r", "x", [1]]]
     history = make_history(

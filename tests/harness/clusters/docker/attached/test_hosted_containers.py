@@ -75,6 +75,7 @@ def test_a_job_is_left_out_with_its_policy(read_host):
     ("settings", "facts"),
     [
         ({"depends_on": {"db": {}}}, {}),
+        ({"depends_on": {"db": {}}, "restart": "no"}, {}),  # it listens, so it is no job
         ({"links": ["db:database"]}, {}),
         ({}, {"calls": ("db",)}),
         ({}, {"env": {"DATABASE_URL": "postgresql://me:secret@db/shop"}}),
