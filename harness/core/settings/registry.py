@@ -1,7 +1,7 @@
 """Finds targets, workloads, clusters, faults and checkers by name, so that these packages do not import each other.
 
 Third parties add one through an entry point in the group `splitbrain.<kind>`, or as a file (`./mydb.py:Class`). A class is imported only
-when it is needed. A built-in target needs no entry point: its folder is enough.
+when it is needed.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import os
-import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -101,18 +100,13 @@ def _read_entry_points() -> list[EntryPoint]:
 
 @cache
 def _get_entry_points(kind: str) -> dict[str, EntryPoint]:
-    found = [*(_list_builtin_targets() if kind == "targets" else ()), *_read_entry_points()]
-    return {entry_point.name: entry_point for entry_point in found if entry_point.group == GROUP_PREFIX + kind}
+    return {entry_point.name: entry_point for entry_point in _list_entry_points(kind)}
 
 
-def _list_builtin_targets() -> Iterator[EntryPoint]:
-    """Yield each folder of targets/ that defines a class of its own name, whatever the case and the underscores. Nothing is imported."""
-    package = importlib.util.find_spec(BUILTIN_TARGETS)
-    assert package is not None and package.origin is not None
-    for file in sorted(Path(package.origin).parent.glob("*/__init__.py")):
-        name = file.parent.name
-        if defined := re.search(rf"^class ((?i:{name.replace('_', '')}))\(", file.read_text(encoding="utf-8"), re.MULTILINE):
-            yield EntryPoint(name, f"{BUILTIN_TARGETS}.{name}:{defined[1]}", GROUP_PREFIX + "targets")
+def _list_entry_points(kind: str) -> list[EntryPoint]:
+    """Return the built-in targets first, so that an installed one of the same name replaces them."""
+    found = (entry_point for entry_point in _read_entry_points() if entry_point.group == GROUP_PREFIX + kind)
+    return sorted(found, key=lambda entry_point: not _is_builtin(entry_point))
 
 
 def list_registered(kind: str) -> list[str]:
@@ -150,7 +144,7 @@ def collect_from_targets(module: str) -> tuple[Any, ...]:
 
     A built-in target's count even if an installed one has its name. An installed module that cannot be loaded is left out with a warning.
     """
-    targets = sorted([*_list_builtin_targets(), *_get_entry_points("targets").values()], key=lambda entry_point: entry_point.name)
+    targets = sorted(_list_entry_points("targets"), key=lambda entry_point: entry_point.name)
     declaring = {_find_beside(entry_point.module, module): entry_point for entry_point in targets}
     declaring.pop("", None)
     items: list[Any] = []
@@ -247,7 +241,7 @@ def _blame_package(entry_point: EntryPoint) -> Iterator[None]:
     try:
         yield
     except Exception as error:  # third-party code may fail in any way
-        package = entry_point.dist.name if entry_point.dist else "splitbrain"
+        package = entry_point.dist.name if entry_point.dist else entry_point.module
         message = f"{entry_point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
         raise UsageError(message, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 
