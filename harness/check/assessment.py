@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
+from splitbrain.harness.check.chores import list_chores
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
 from splitbrain.harness.check.row_verdict import ACCEPT, CACHE, JudgedRow, Try, judge_row
@@ -22,6 +23,7 @@ from splitbrain.harness.core.decisions.overload import describe_overload
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.protocols.chores import CHORE_FAILED
 from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.core.verdicts.rule_lists import apply_rules
 from splitbrain.harness.core.verdicts.rulings import Decision, Doubt, Ruling, Waiver, assign_part, decide
@@ -85,7 +87,8 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
         rulings += judged.rulings
         if judged.row.findings or judged.row.lost or judged.row.valid is not True:
             assessed.first_tries.append(judged.row)
-    played = Played(record, rows, assessed.not_played)
+    assessed.chores = list_chores(folder, record, parts)
+    played = Played(record, rows, assessed.not_played, assessed.chores)
     rulings += apply_rules(ASSESSMENT_RULES, played)
 
     results = _combine(folder, record, [*rows, *assessed.first_tries], parts, assessed)
@@ -125,6 +128,8 @@ def _combine(
     _add_side_effects(results, [own for name, own in parts.items() if name not in replaced])
     results.notes = [*record.notes, *results.notes]
     results.assessed = assessed
+    if any(chore.fails for chore in assessed.chores):
+        results.broken = [*results.broken, CHORE_FAILED]
     assessed.leading = ranked[0].part if ranked else ""
     if record.interrupted:
         results.cut_short = results.cut_short or "the assessment was interrupted"
@@ -163,7 +168,8 @@ def _add_reasons(results: Results, record: AssessmentRecord, decision: Decision,
     reasons = [_name_part(doubt, record) for doubt in doubts]
     if decision.valid is False:
         violations = _unite(results.parts[row.part].list_reasons() for row in rows if row.valid is False)
-        results.set_reasons(*violations, *reasons)
+        chores = [finding.reason for finding in decision.findings if finding.reason.code == CHORE_FAILED]
+        results.set_reasons(*violations, *chores, *reasons)
         return
     if doubts:
         results.holds = []
@@ -183,6 +189,8 @@ def _list_limits(results: Results, rows: Sequence[AssessedRow]) -> Iterator[Reas
     assert results.assessed is not None
     waivers = [ruling for ruling in results.rulings if isinstance(ruling, Waiver)]
     yield from (waiver.reason for waiver in waivers if waiver.rule in (ACCEPT, CACHE) or waiver.reason.code in LIMITS)
+    accepted_chores = {chore.name for chore in results.assessed.chores if chore.accepted}
+    yield from (waiver.reason for waiver in waivers if waiver.rule in accepted_chores)
     for row in rows:
         own = results.parts[row.part]
         if own.valid is True:

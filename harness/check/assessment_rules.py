@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.assessment_gaps import judge_unplayable_rows, judge_untested
+from splitbrain.harness.check.chores import judge_chores
 from splitbrain.harness.check.row_verdict import NOT_PLAYED, NOT_TESTED
 from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, Scope, Waiver
 from splitbrain.harness.core.verdicts.verdict import CUT_SHORT, Reason
-from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessed_rows import AssessedChore, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part
 
 EPISODES_UNDECIDED = "episodes-undecided"
@@ -25,11 +26,13 @@ class Played(NamedTuple):
 
     rows    those of the failures and the episodes, without first tries
     absent  the parts that have no row, each with the reason
+    chores  the background work that was not seen to succeed
     """
 
     record: AssessmentRecord
     rows: Sequence[AssessedRow]
     absent: Sequence[Part]
+    chores: Sequence[AssessedChore]
 
 
 def rule_on_interruption(played: Played) -> Iterator[Ruling]:
@@ -66,6 +69,11 @@ def rule_on_unplayable_rows(played: Played) -> Iterator[Ruling]:
     return judge_unplayable_rows(played.record)
 
 
+def rule_on_chores(played: Played) -> Iterator[Ruling]:
+    """Background work that the project has asked for must succeed."""
+    return judge_chores(played.chores)
+
+
 ASSESSMENT_RULES: list[Callable[[Played], Iterable[Ruling]]] = [
     rule_on_interruption,
     rule_on_untested_services,
@@ -73,6 +81,7 @@ ASSESSMENT_RULES: list[Callable[[Played], Iterable[Ruling]]] = [
     rule_on_missing_rows,
     rule_on_nothing_played,
     rule_on_short_episodes,
+    rule_on_chores,
 ]
 
 

@@ -115,6 +115,7 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "not-recovered": "a node or an operation did not recover after all faults were healed",
     "stays-down": "Docker would not start a needed service again after a reboot",
     "step-failed": "a step of the applied override failed",
+    "chore-failed": "a healthy server fails at its background work, such as archiving or saving",
     "login-removed": "after the change, a server no longer demands a password",
     "latency-too-high": "the p99 latency exceeded the limit",
     "outage-too-long": "writes or reads were down for longer than the limit",

@@ -50,6 +50,7 @@ from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import check_traced_start
+from splitbrain.harness.run.preflight.chores import record_chores
 from splitbrain.harness.run.preflight.entry_check import open_entry_routes
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.run.preflight.risks import record_risks
@@ -269,6 +270,9 @@ class _Orchestrator:
             self._announce_unused_nodes(routes.entry.proxies)
         reading = record_risks(self.setup, self.access(serving[0]), self.events.emit)
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
+        if self.plan.admission.has_chores:
+            working = record_chores(self.target, self.access(serving[0]).site, self.events)
+            await self._run_with_deadline(UP_LIMIT_S, working, "the background work did not end")
         if self.tries_tracing:
             check_traced_start(self.folder / "logs", self.events.log)
             self.events.emit(Traced())

@@ -7,6 +7,10 @@ Another kind of line leaves out a store or a member that was not tested:
 
 accept."not-tested: search" = "it is rebuilt from the database"
 
+A third accepts background work that fails:
+
+accept."chore-failed: archive in db" = "the deployment creates that folder"
+
 The same file may have the lines and keys of a recording (recording/accepted.py). Each kind of run skips those of the other.
 """
 
@@ -31,6 +35,7 @@ RECORDING_KEYS = ("ignore", "data", "within")
 HINT = 'copy the `to accept` lines of a verdict; the bounds are max_loss = "10s", max_outage = "30s" and max_count = 100'
 _ROW_NAME = re.compile(r"(?P<type>\S+): (?P<failure>\S+) in [^/]+")
 _GAP_NAME = re.compile(r"not-tested: (\S+|broker \d+)")
+_CHORE_NAME = re.compile(r"chore-failed: \S+ in [^/]+")
 _RECORDED_NAME = re.compile(r".+: .+ in .+")
 _SERVICE_AT_END = re.compile(r" in [\w.-]+$")  # a route has a method and a path
 
@@ -54,7 +59,7 @@ def name_gap(service: str) -> str:
 
 def is_row_name(name: str) -> bool:
     """Return whether a name is that of an assessment's finding or gap, and not of a recording's finding."""
-    if _GAP_NAME.fullmatch(name):
+    if _GAP_NAME.fullmatch(name) or _CHORE_NAME.fullmatch(name):
         return True
     match = _ROW_NAME.fullmatch(name)
     return match is not None and match["failure"] in (*list_failure_names(), EPISODES)

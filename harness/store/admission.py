@@ -32,6 +32,7 @@ class Admission(msgspec.Struct, frozen=True):
     addressing          whether the primary of a copy can get another address
     coordination        that of the survey, with the names of containers
     untraced            how a start under the tracer has failed, so that this run does without it
+    has_chores          the servers are to do their background work once, before the load
     """
 
     inspected: bool = False
@@ -53,3 +54,4 @@ class Admission(msgspec.Struct, frozen=True):
     coordination: Coordination = Coordination()
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
+    has_chores: bool = False

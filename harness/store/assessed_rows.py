@@ -85,6 +85,31 @@ class AssessedRow(msgspec.Struct):
     cures: list[Fix] = []
 
 
+class AssessedChore(msgspec.Struct, omit_defaults=True):
+    """A piece of a service's background work that was not seen to succeed on the healthy copy.
+
+    name        its name in the file of --accept
+    work        what the server should do, such as "archive its WAL"
+    says        what happened, or why it was not checked
+    fix         if it has failed for a known cause: the log's line, and what to change
+    is_finding  nothing about the copy explains that failure; otherwise it is a warning
+    accepted    the user's reason, if that finding is accepted
+    """
+
+    name: str
+    service: str
+    work: str
+    says: str = ""
+    fix: Fix | None = None
+    is_finding: bool = False
+    accepted: str = ""
+
+    @property
+    def fails(self) -> bool:
+        """Whether it makes the verdict invalid."""
+        return self.is_finding and not self.accepted
+
+
 class Assessed(msgspec.Struct):
     """What an assessment has besides its rows.
 
@@ -95,6 +120,7 @@ class Assessed(msgspec.Struct):
     unused      the accepted findings that did not occur
     untested    the project's other data services
     first_tries  the earlier runs of rows that were played again, if they saw something that load does not explain
+    chores      the servers' background work that was not seen to succeed
     """
 
     services: list[AssessedService]
@@ -105,3 +131,4 @@ class Assessed(msgspec.Struct):
     unused: list[str] = []
     untested: list[UntestedService] = []
     first_tries: list[AssessedRow] = []
+    chores: list[AssessedChore] = []

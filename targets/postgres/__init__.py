@@ -35,7 +35,18 @@ from splitbrain.targets.database import (
     build_snapshot_option,
     serving_nodes,
 )
-from splitbrain.targets.postgres import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
+from splitbrain.targets.postgres import (
+    chores,
+    detect,
+    fixes,
+    full_disk,
+    original_settings,
+    preflight,
+    standing_risks,
+    start,
+    tables,
+    topology,
+)
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
@@ -105,6 +116,7 @@ class Postgres(SqlDatabase):
     read_live_settings = staticmethod(original_settings.read_live_settings)
     stored_settings = original_settings.STORED_SETTINGS
     find_primaries = staticmethod(topology.find_primaries)
+    do_chores = staticmethod(chores.do_chores)
     recycle_log = staticmethod(recycle_wal)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)

@@ -37,7 +37,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     serving_nodes,
 )
-from splitbrain.targets.redis import detect, fixes, full_disk, original_settings, standing_risks, start, topology
+from splitbrain.targets.redis import chores, detect, fixes, full_disk, original_settings, standing_risks, start, topology
 from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
@@ -127,6 +127,7 @@ class Redis(Database):
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    do_chores = staticmethod(chores.do_chores)
     read_memory_budget = staticmethod(standing_risks.read_memory_budget)
 
     def __init__(self, options: Mapping[str, Any]) -> None:

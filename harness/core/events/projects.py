@@ -127,11 +127,17 @@ class ComposeFiles(Event, frozen=True, tag="compose-files"):
 
 
 class CopyAttached(Event, frozen=True, tag="copy"):
-    """The run is on a disposable copy. `added_volumes` has, for each service, the mount points at which only the copy has one."""
+    """The run is on a disposable copy. `added_volumes` has, for each service, the mount points at which only the copy has one.
+
+    `differences` is that of the `Copy`.
+    """
+
+    optional = ("differences",)
 
     id: str
     notes: list[str] = []
     added_volumes: dict[str, dict[str, list[str]]] = {}
+    differences: dict[str, str] = {}
 
 
 class SettingsMissing(Event, frozen=True, tag="missing-settings"):

@@ -7,6 +7,7 @@ from typing import Literal
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.protocols.chores import ChoreOutcome
 from splitbrain.harness.core.records.shared_data import SharedData
 from splitbrain.harness.core.verdicts.fixes import RecordedRisks
 from splitbrain.harness.core.verdicts.verdict import Reason
@@ -113,6 +114,14 @@ class RisksRead(Event, frozen=True, tag="risks"):
     inlined = "risks"
 
     risks: RecordedRisks
+
+
+class ChoreTried(Event, frozen=True, tag="chore"):
+    """A server of a copy was asked for a piece of its background work. That `began` at this time of the run."""
+
+    node: str
+    began: int
+    outcome: ChoreOutcome
 
 
 class OtherWorkloads(Event, frozen=True, tag="other-workloads"):

@@ -136,6 +136,7 @@ class Copy(msgspec.Struct, frozen=True):
     dependencies  service -> those in its `depends_on`
     original_projects  the name that its files give the original, and those under which that was started
     original_folders   the original's data folders that start empty here, until the copy has got their settings
+    storage_differences  service -> why its folders may have other owners or contents than the original's, as a clause
     """
 
     id: str
@@ -158,6 +159,14 @@ class Copy(msgspec.Struct, frozen=True):
     original_projects: tuple[str, ...] = ()
     original_folders: tuple[SettingsFolder, ...] = ()
     missing_settings: tuple[MissingSettings, ...] = ()
+    storage_differences: dict[str, str] = {}
+
+    @property
+    def differences(self) -> dict[str, str]:
+        """Service -> one reason why its files may behave otherwise than the original's. Any note counts for all services."""
+        noted = dict.fromkeys(self.dependencies, f"the copy differs from it ({self.notes[0]})") if self.notes else {}
+        added = {service: "the copy has added a volume" for service, points in self.disks.get("added", {}).items() if points}
+        return noted | added | self.storage_differences
 
     @property
     def environment(self) -> dict[str, str]:

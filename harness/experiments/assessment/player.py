@@ -15,6 +15,7 @@ from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageEr
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.declaration import Failure
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.parts import (
     NOT_REACHED,
@@ -79,6 +80,7 @@ class Player:
         self._stage, self._folder, self._risks = stage, folder, risks
         self._note_begun, self._note_fresh_start = note_begun, note_fresh_start
         self._surveyed = set(stage.services)  # those whose last survey came after the last fault
+        self._examined: set[str] = set()  # the services that have done their chores
         self.unfit: Unfit | None = None
 
     def take_back(self, unfit: Unfit | None) -> None:
@@ -118,12 +120,17 @@ class Player:
         if len(design.lines) > 1:
             part.steps = [line["fault"] for line in design.lines]
         primaries = list_fixed_primaries(service)
+        # The row of a change begins with the old settings.
+        has_chores = self._stage.is_replaceable and part.service not in self._examined and failure.name != APPLY
+        setup = setup.revise(admission=replace(setup.plan.admission, has_chores=has_chores))
         results = self._run_part(attempt, setup, decision, quiet=True)
         if results is None:
             return
         if omission := find_late_omission(design, setup.plan, results):
             self._drop_run(attempt, omission)
             return
+        if has_chores:
+            self._examined.add(part.service)
         self.unfit = _find_damage(results, setup)
         # Two primaries have had a minute already. A running project still gets more, since no other row could follow otherwise.
         is_overdue = "two-primaries" in results.broken and self._stage.is_replaceable

@@ -19,7 +19,7 @@ from splitbrain.harness.report.assessment.losses import rank_loss
 from splitbrain.harness.report.assessment.rows import get_assessed, list_played
 from splitbrain.harness.report.assessment.symptoms import NO_HARM_YET, Harm, Symptom, list_symptoms
 from splitbrain.harness.report.outline import Part
-from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessed_rows import AssessedChore, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.results import Results
 
@@ -66,11 +66,13 @@ def tell_findings(results: Results) -> list[ToldFinding]:
     for cause in causes:
         cause.symptoms.sort(key=lambda symptom: _rank(symptom, results), reverse=True)
     causes.sort(key=lambda cause: [_rank(symptom, results) for symptom in cause.symptoms], reverse=True)
-    failing = [cause for cause in causes if cause.fails]
-    others = [cause for cause in causes if not cause.fails]
+    told = [_tell(cause, results) for cause in causes]
+    chores = [_tell_chore(chore, chore.fix) for chore in get_assessed(results).chores if chore.fix is not None]
+    failing = [finding for finding in (*told, *chores) if finding.fails]
+    others = [finding for finding in (*chores, *told) if not finding.fails]
     return [
-        *(_tell(f"finding {number}", cause, results) for number, cause in enumerate(failing, 1)),
-        *(_tell(f"warning {number}", cause, results) for number, cause in enumerate(others, 1)),
+        *(finding._replace(label=f"finding {number}") for number, finding in enumerate(failing, 1)),
+        *(finding._replace(label=f"warning {number}") for number, finding in enumerate(others, 1)),
     ]
 
 
@@ -124,10 +126,15 @@ def _list_harmful(cause: _Cause) -> list[Symptom]:
     return [symptom for symptom in cause.symptoms if symptom.harm is not Harm.RISK]
 
 
-def _tell(label: str, cause: _Cause, results: Results) -> ToldFinding:
+def _tell_chore(chore: AssessedChore, fix: Fix) -> ToldFinding:
+    title = f"{chore.service} cannot {chore.work}{'' if chore.is_finding else ' in the copy'}"
+    return ToldFinding("", title, chore.fails, [(WHAT_LABEL, [chore.says]), *_advise([fix], None)])
+
+
+def _tell(cause: _Cause, results: Results) -> ToldFinding:
     happened = list(_describe_symptoms(cause.symptoms)) or [NOT_PROVOKED]
     advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms[0])
-    return ToldFinding(label, _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
+    return ToldFinding("", _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
 
 
 def _write_title(cause: _Cause, results: Results) -> str:

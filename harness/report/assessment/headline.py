@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.records.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdicts.verdict import CUT_SHORT
+from splitbrain.harness.report.assessment.chores import list_failing_chores
 from splitbrain.harness.report.assessment.gaps import list_gaps
 from splitbrain.harness.report.assessment.losses import format_share, rank_loss
 from splitbrain.harness.report.assessment.rows import (
@@ -56,6 +57,7 @@ def write_headline(results: Results) -> str:
     """Return the escaped headline. The gaps and services that decide the verdict come first."""
     assessed = get_assessed(results)
     deciding = {row.service for row in list_played(results) if row.valid == results.valid}
+    deciding.update(chore.service for chore in list_failing_chores(results))
     services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
     clauses = [_describe_service_outcome(results, service) for service in services]
     headline = "; ".join(clauses) or "no failure was played"
@@ -70,7 +72,8 @@ def write_headline(results: Results) -> str:
 
 
 def _describe_service_outcome(results: Results, service: AssessedService) -> str:
-    outcome = f"{describe_service(service)} {_describe_outcome(results, service)}"
+    chores = "".join(f"cannot {chore.work}; it " for chore in list_failing_chores(results) if chore.service == service.name)
+    outcome = f"{describe_service(service)} {chores}{_describe_outcome(results, service)}"
     return "; ".join([outcome, *_list_costs(results, service), *_list_assumptions(results, service)])
 
 

@@ -22,6 +22,7 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
 from splitbrain.harness.core.verdicts.fixes import Override
+from splitbrain.harness.report.assessment.chores import describe_accepted_chores, describe_unchecked_chores, list_chore_lines
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
 from splitbrain.harness.report.assessment.rows import (
@@ -66,13 +67,14 @@ def describe_scope(results: Results) -> Iterator[Part]:
     assessed = get_assessed(results)
     yield "change", _describe_changes(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
-    yield "accepted", [*_collect(results, _describe_accepted), *describe_accepted_gaps(results)]
+    yield "accepted", [*_collect(results, _describe_accepted), *describe_accepted_gaps(results), *describe_accepted_chores(results)]
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
     yield "shutdown", _describe_forced_stops(results)
     yield "not played", _describe_omissions(results)
     yield "not tested", _describe_untested(results)
+    yield "not checked", describe_unchecked_chores(results)
     yield "combinations", list(_describe_episodes(results))
     if results.valid is not False:
         yield "tested", list(dict.fromkeys(describe_system(results.parts[row.part]) for row in list_played(results)))
@@ -121,7 +123,7 @@ def describe_advice(results: Results) -> Iterator[Part]:
     hints += [doubt.reason.hint for doubt in list_gaps(results)]
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
-    if lines := [*list_accept_lines(results, failed), *list_gap_lines(results)]:
+    if lines := [*list_accept_lines(results, failed), *list_chore_lines(results), *list_gap_lines(results)]:
         yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines(), _describe_remaining_doubts(failed)]
 
 

@@ -10,9 +10,11 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessment import FIRST_TRY
 from splitbrain.harness.check.assessment_rules import lacks_only_time
+from splitbrain.harness.core.protocols.chores import CHORE_FAILED
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report import brief, summary
 from splitbrain.harness.report.assessment import remarks
+from splitbrain.harness.report.assessment.chores import list_failing_chores
 from splitbrain.harness.report.assessment.findings import COST_LABEL, FIX_LABELS, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, get_assessed, list_played, name_row
@@ -141,6 +143,9 @@ class AssessmentReport(RunReport):
                 cases.append(
                     ReportedCase(f"{part.service}: {part.failure}", "error" if part.is_missing else "skipped", why, why, "unknown")
                 )
+        for chore in list_failing_chores(self.results):
+            message = escape_line(f"{chore.service} cannot {chore.work}")
+            cases.append(ReportedCase(chore.name, "failure", "\n".join(self.format_summary()), message, CHORE_FAILED))
         # An interruption may leave only good rows, and CI must not show that as a pass.
         if self.results.valid == "unknown" and not any(case.outcome == "error" for case in cases):
             cases.append(ReportedCase("assessment", "error", "\n".join(self.format_summary()), self.describe_headline(), "unknown"))

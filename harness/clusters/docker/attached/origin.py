@@ -11,7 +11,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterSpec
 def emit_origin(engine: Engine, spec: ClusterSpec, container: str) -> None:
     """Emit the event `compose-files`; or `copy`, and one for the settings that the copy lacks. `container` is one of the run's nodes."""
     if (copy := spec.attach.copy) is not None:
-        spec.emit(CopyAttached(copy.id, list(copy.notes), added_volumes=copy.disks.get("added", {})))
+        spec.emit(CopyAttached(copy.id, list(copy.notes), added_volumes=copy.disks.get("added", {}), differences=copy.differences))
         for missing in copy.missing_settings:
             spec.emit(SettingsMissing(missing))
     elif spec.attach.compose:

@@ -230,6 +230,7 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         dependencies={name: tuple(service.get("depends_on", ())) for name, service in services.items()},
         original_projects=blueprint.original_projects,
         original_folders=tuple(blueprint.original_folders),
+        storage_differences=blueprint.storage_differences,
     )
 
 

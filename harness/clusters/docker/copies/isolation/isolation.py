@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from splitbrain.harness.clusters.docker.compose.model import SHARED_NAMESPACES, Model, list_needed_services
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.isolation.change_lock import remove_locks
+from splitbrain.harness.clusters.docker.copies.isolation.differences import list_storage_differences
 from splitbrain.harness.clusters.docker.copies.isolation.host_files import survey_paths
 from splitbrain.harness.clusters.docker.copies.isolation.images import list_original_tags
 from splitbrain.harness.clusters.docker.copies.isolation.networks import (
@@ -64,6 +65,9 @@ def isolate_model(
     binds = _admit_services(blueprint, source, survey, required, related_binds)
     blueprint.original_tags = list_original_tags(model["services"], projects)
     _merge_namesakes(model)
+    blueprint.storage_differences = list_storage_differences(model, has_original=bool(original.objects))
+    if blueprint.gaps:  # a service that is left out may have prepared any volume
+        blueprint.storage_differences = dict.fromkeys(model["services"], f"in the copy, {blueprint.gaps[0]}")
     _isolate_volumes(blueprint)
     binds.make_private(blueprint)
     isolate_networks(blueprint, separator, original.namesakes)

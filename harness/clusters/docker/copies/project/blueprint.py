@@ -49,6 +49,7 @@ class Blueprint:
     original_tags: dict[str, list[str]] = field(default_factory=dict)
     gaps: list[str] = field(default_factory=list)
     original_folders: list[SettingsFolder] = field(default_factory=list)
+    storage_differences: dict[str, str] = field(default_factory=dict)
 
     @property
     def project(self) -> str:
