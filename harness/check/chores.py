@@ -56,7 +56,7 @@ def _read_chores(run: Path, service: str) -> Iterator[AssessedChore]:
     undone = [tried for tried in events.select(ChoreTried) if tried.outcome.state != "done"]
     if not undone:  # so that no target is imported in vain
         return
-    declared: Mapping[str, Chore] = {chore.name: chore for chore in collect_from_targets("chores", "CHORES")}
+    declared: Mapping[str, Chore] = {chore.name: chore for chore in collect_from_targets("chores")}
     logs = ServiceLines(run / "logs", events)
     for tried in undone:
         if (chore := declared.get(tried.outcome.name)) is not None:

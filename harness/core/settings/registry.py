@@ -26,6 +26,7 @@ from splitbrain.harness.core.util.user_code import register_user_file
 GROUP_PREFIX = "splitbrain."
 BUILTIN_TARGETS = "splitbrain.targets"
 DECLARED_LISTS = {  # an optional module beside a target's own -> the list in it
+    "chores": "CHORES",
     "fix_writers": "FIX_WRITERS",
     "known_repairs": "REPAIRS",
     "server_programs": "SERVER_PROGRAMS",

@@ -62,12 +62,13 @@ def isolate_model(
     names = tuple(dict.fromkeys([*_list_original_names(project, model), *original.objects]))
     blueprint = Blueprint(copy_id, model, names, notes=[*notes, *original.notes], original_projects=projects, original_ports=original.ports)
     _refer_to_services(projects, model["services"], original.namesakes)
+    declared = set(model["services"])
     binds = _admit_services(blueprint, source, survey, required, related_binds)
     blueprint.original_tags = list_original_tags(model["services"], projects)
     _merge_namesakes(model)
     blueprint.storage_differences = list_storage_differences(model, has_original=bool(original.objects))
-    if blueprint.gaps:  # a service that is left out may have prepared any volume
-        blueprint.storage_differences = dict.fromkeys(model["services"], f"in the copy, {blueprint.gaps[0]}")
+    if left_out := sorted(declared - model["services"].keys()):  # they may have prepared any volume
+        blueprint.storage_differences = dict.fromkeys(model["services"], f"the copy lacks {', '.join(left_out)}")
     _isolate_volumes(blueprint)
     binds.make_private(blueprint)
     isolate_networks(blueprint, separator, original.namesakes)
