@@ -9,8 +9,9 @@ import asyncio
 import re
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.chores import Chore, ChoreOutcome
+from splitbrain.harness.core.protocols.chores import Chore
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.records.chores import ChoreOutcome
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.targets.postgres import topology
 from splitbrain.targets.postgres.connection import PostgresConnection

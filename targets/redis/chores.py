@@ -9,8 +9,9 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.chores import Chore, ChoreOutcome
+from splitbrain.harness.core.protocols.chores import Chore
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.records.chores import ChoreOutcome
 from splitbrain.targets.memory_limit import MIB
 from splitbrain.targets.redis import topology
 

@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.protocols.chores import ChoreOutcome
+from splitbrain.harness.core.records.chores import ChoreOutcome
 from splitbrain.harness.core.records.shared_data import SharedData
 from splitbrain.harness.core.verdicts.fixes import RecordedRisks
 from splitbrain.harness.core.verdicts.verdict import Reason

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Literal, NamedTuple, Protocol, runtime_checkable
-
-import msgspec
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.records.chores import ChoreOutcome
 
 CHORE_FAILED = "chore-failed"  # the type of the finding
 
@@ -34,14 +33,6 @@ class Chore(NamedTuple):
     local_cause: re.Pattern[str]
     action: str
     cost: str
-
-
-class ChoreOutcome(msgspec.Struct, frozen=True):
-    """What became of the chore of this `name` on one server. It has `failed` only if the server says so; else `why` explains "unknown"."""
-
-    name: str
-    state: Literal["done", "failed", "unknown"]
-    why: str = ""
 
 
 @runtime_checkable
