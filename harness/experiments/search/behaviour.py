@@ -10,8 +10,6 @@ powers of four, and the order of events counts only if they are well apart in ti
 
 from __future__ import annotations
 
-import contextlib
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,22 +23,16 @@ from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.replicas import ReplicasCompared
 from splitbrain.harness.core.events.run import RunLost
 from splitbrain.harness.core.op import INVOKE, OK
+from splitbrain.harness.core.util.log_templates import make_log_template
 from splitbrain.harness.experiments.search.availability import TimedFeature, describe_availability, extract_timed_availability
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assertions import list_satisfied_assertions
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 
-MAX_TEMPLATE_CHARS = 80
 MAX_LINES_PER_NODE = 20_000
 ASSERTION_PREFIX = "assertion "  # begins the feature of a `sometimes` or `reachable` assertion that held
 MIN_ORDER_GAP_NS = 300_000_000  # lines that are closer may have come in either order
 STEPS_PER_SECOND = 4  # a feature has the time until replicas agree in these steps
-_CALENDAR = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun"
-# months, weekdays, hex ids, and quoted or bracketed text
-_NAMES = re.compile(rf"\b(?:{_CALENDAR})\b|\b[a-f]{{6,}}\b|'[^' ]*'|\"[^\" ]*\"|\([^)]*\)|\[[^\]]*\]")
-_NUMBERS = re.compile(r"[^\s=,;:]*\d[^\s=,;]*")  # any word with a digit
-_REPEATED = re.compile(r"#(?:[\s,:;.-]*#)+")
-_SPACE = re.compile(r"\s+")
 _DESCRIPTIONS = (  # a feature's notation -> words for the user
     (r"log (.*): on one node", r'the log line "\1" on one node'),
     (r"log (.*): on several", r'the log line "\1" on several nodes'),
@@ -122,15 +114,6 @@ def extract_timed_features(folder: Path, history: History, events: Events) -> di
         for feature, time in features:
             first_seen_s.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
     return first_seen_s
-
-
-def make_log_template(text: str) -> str:
-    """Reduce a log line (or a JSON line's message) to a template, such as `Replica # asks for synchronization`."""
-    if text.startswith("{"):
-        with contextlib.suppress(ValueError, RecursionError):
-            fields = json.loads(text)
-            text = str(fields.get("msg") or fields.get("message") or " ".join(fields))
-    return _SPACE.sub(" ", _REPEATED.sub("#", _NUMBERS.sub("#", _NAMES.sub("#", text)))).strip()[:MAX_TEMPLATE_CHARS]
 
 
 def bucket_count(count: int) -> str:

@@ -25,8 +25,8 @@ import msgspec
 
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
+from splitbrain.harness.core.util.log_templates import make_log_template
 from splitbrain.harness.experiments.reductions import Line, parse_schedule_time
-from splitbrain.harness.experiments.search.behaviour import make_log_template
 from splitbrain.harness.store.logs import LogLine
 
 WINNER, VOTER, FOLLOWER, DEPOSED, RETURNING = ROLES = ("winner", "voter", "follower", "deposed primary", "returning node")

@@ -11,12 +11,13 @@ import tomli_w
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.settings.registry import find, list_registered
+from splitbrain.harness.core.util.log_templates import make_log_template
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.result_rows import add_row
 from splitbrain.harness.experiments.search import loop
 from splitbrain.harness.experiments.search.availability import extract_availability_features
-from splitbrain.harness.experiments.search.behaviour import bucket_count, extract_features, make_log_template
+from splitbrain.harness.experiments.search.behaviour import bucket_count, extract_features
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.mutation import MAX_FAULTS, mutate_schedule
 from splitbrain.harness.history.read import read_history

@@ -16,10 +16,10 @@ from splitbrain.harness.core.errors import EXIT_USAGE, UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
 from splitbrain.harness.core.events.run import PhaseBegan
+from splitbrain.harness.core.util.log_templates import make_log_template
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.search import election_lines, loop, shrinking
-from splitbrain.harness.experiments.search.behaviour import make_log_template
 from splitbrain.harness.experiments.search.chains import compose_chains
 from splitbrain.harness.experiments.search.composition import discover_moves
 from splitbrain.harness.experiments.search.corpus import Corpus
