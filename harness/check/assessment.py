@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.assessed_row import TWO_PRIMARIES
 from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.chores import list_chores
@@ -139,7 +140,8 @@ def _combine(
 def _list_risks(folder: Path, record: AssessmentRecord, row: AssessedRow, results: Results) -> list[Fix]:
     """Return the settings by which a failure that has lost nothing can lose writes, unless they are among its fixes already."""
     has_old_settings = row.failure == APPLY  # its advice could be what the override has just done
-    if row.lost != 0 or record.is_cache(row.service) or has_old_settings:
+    is_split = TWO_PRIMARIES in results.broken  # one side's writes are going to be lost, whatever these settings say
+    if row.lost != 0 or record.is_cache(row.service) or has_old_settings or is_split:
         return []
     run, failure = locate_part(folder, row.part), find_failure(row.failure)
     if run is None or failure is None:

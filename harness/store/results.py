@@ -27,6 +27,7 @@ from splitbrain.harness.core.verdicts.verdict import (
     Reason,
     Staleness,
     Verdict,
+    Wrote,
     join_reasons,
     reconcile_reasons,
 )
@@ -68,6 +69,7 @@ class Results(msgspec.Struct):
                        "application" and "database": their names, if the load went to one and the faults to the other
     availability       what each fault, or group of overlapping ones, cost: downtime, failover, rejoin and lost writes
     fixes              if invalid: the system's settings that explain the violations, and what to change
+    new_lines          if invalid: a few log lines of a kind that no node had logged before the first fault, errors first
     convergence        if the nodes can dump their data: how the replicas converged
     final_reads        if the final reads waited for replicas: how long, and the outcome
     nodes              on attached containers or hosts: node -> its name there
@@ -138,6 +140,7 @@ class Results(msgspec.Struct):
     cures: list[Fix] = []
     standing_risks: list[Fix] = []
     rulings: list[Ruling] = []
+    new_lines: list[Wrote] = []
 
     def __post_init__(self) -> None:
         rows = [*self.assessment, *(self.assessed.episodes + self.assessed.first_tries if self.assessed else ())]

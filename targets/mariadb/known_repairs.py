@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.protocols.repairs import FULL_DISK, TORN_FILE, Repair
+from splitbrain.harness.core.protocols.repairs import FULL_DISK, RESTART, TORN_FILE, Repair
 from splitbrain.harness.core.verdicts.fixes import Change
 
 REPAIRS = (
@@ -25,6 +25,17 @@ REPAIRS = (
         Change("mysql", ("relay_log_recovery=ON",), "Without GTIDs, a replica may apply transactions twice after a power cut"),
         "a replica that restarts discards what it had not applied, even if it had acknowledged that, and must fetch it again",
         is_fatal=False,
+    ),
+    Repair(  # https://galeracluster.com/documentation-webpages/restartingcluster.html
+        re.compile("It may not be safe to bootstrap the cluster from this node"),
+        RESTART,
+        "a member is told to bootstrap a new cluster at each start, as by --wsrep-new-cluster, "
+        "which Galera refuses unless that member was the last to leave",
+        "Bootstrap only the cluster's very first start, and start that member like the others from then on. After all members have "
+        "stopped, bootstrap once from the one with the highest seqno, which grastate.dat or --wsrep-recover shows; "
+        "never set safe_to_bootstrap on another",
+        Change(obstacle="the first start still needs that flag"),
+        "after all members have stopped, somebody may have to choose the one that starts first",
     ),
     Repair(
         re.compile("Inconsisten(t by consensus|cy detected)"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.protocols.repairs import FULL_DISK, RESTART, Repair
+from splitbrain.harness.core.protocols.repairs import FULL_DISK, REJOIN, RESTART, Repair
 from splitbrain.harness.core.verdicts.fixes import Change
 
 REPAIRS = (
@@ -16,6 +16,15 @@ REPAIRS = (
         Change("pg_basebackup"),
         "a restart no longer gives a replica a fresh copy; to rebuild one, you must empty its data directory",
         is_fatal=False,
+    ),
+    Repair(  # https://repmgr.org/docs/current/repmgr-node-rejoin.html
+        re.compile('monitoring cluster primary "'),
+        REJOIN,
+        "repmgrd never demotes a former primary, so one that returns takes writes beside its successor",
+        "Before a node starts PostgreSQL, let it ask its peers for a newer primary, and if there is one, run "
+        "`repmgr node rejoin -d PEER --force-rewind` instead. A former primary that still runs must first be stopped",
+        Change(obstacle="it is a change to your start script"),
+        "the rewind discards the writes that only that node has, and needs wal_log_hints or data checksums, and a clean shutdown",
     ),
     Repair(
         re.compile(r'PANIC: +could not open file "pg_wal/[0-9A-F]{24}": No such file'),

@@ -26,7 +26,7 @@ PAUSED_WARNING = "Patroni is paused, so it replaces no primary; `patronictl resu
 ASSUMED = "so the failover time is that of the defaults (-o T=SECONDS sets it)"
 NO_REJOIN_WARNING = (
     "repmgrd does not demote a former primary, so after a failover you must repair it with `repmgr node rejoin`; "
-    "to test a failover anyway, add --schedule abandoned-primary"
+    "outside an assessment, --schedule abandoned-primary tests a failover anyway"
 )
 
 

@@ -28,6 +28,7 @@ NO_APPEND_ONLY_FILE = Risk(
     SYNC_EVERY_WRITE,
     f"with always, {SYNC_COST}",
     Change("redis", ("appendonly=yes", "appendfsync=always")),
+    saved_line=r"\d:[MS] .* DB saved on disk",  # by the server itself, as at a shutdown; a background save has the role C
 )
 NO_SYNC_DURING_SAVE = Risk(
     ("power-cut",),

@@ -1,11 +1,11 @@
-"""What a node of Redis logs if it stays broken after a fault, and what repairs it."""
+"""What a node of Redis logs if it stays broken after a fault or cannot save, and what repairs it."""
 
 from __future__ import annotations
 
 import re
 
 from splitbrain.harness.check.remedies import addresses
-from splitbrain.harness.core.protocols.repairs import FULL_DISK, RESTART, TORN_FILE, Repair
+from splitbrain.harness.core.protocols.repairs import FAILED_SAVE, FULL_DISK, RESTART, TORN_FILE, Repair
 from splitbrain.harness.core.verdicts.fixes import Change
 
 REPAIRS = (
@@ -46,5 +46,15 @@ REPAIRS = (
         "each write waits for the disk, and Redis exits if the disk is full",
         is_fatal=False,
         needs="appendfsync=always",
+    ),
+    Repair(  # https://redis.io/docs/latest/commands/shutdown/
+        re.compile("Failed opening the (temp )?RDB file .* for saving: (Permission denied|Read-only file system)"),
+        FAILED_SAVE,
+        "Redis may not write to its folder, so it cannot save its data, and refuses to exit until it is killed",
+        "Let the server's user write to that folder, and keep other services from changing its owner. "
+        "Before the next stop, see that a BGSAVE succeeds",
+        Change(obstacle="only you know who must own that folder"),
+        "none, unless another service needs the same folder",
+        needs="appendonly=yes",
     ),
 )

@@ -182,13 +182,14 @@ def test_retries_that_sufficed_are_a_warning_and_prove_nothing_on_a_busy_machine
     assert judge(engine).valid == "unknown"
 
 
-def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
+def test_new_addresses_are_mentioned_for_a_broken_system_but_are_no_cause():
     engine = play(db=Program(ALWAYS))
     engine.events[0]["moved"] = ["db"]
     assert judge(engine).fixes == []
     results = Results(1, "", False, broken=["not-recovered"])
     explain_reboots(results, SimpleNamespace(log=Events(engine.events)))
-    assert [fix.says.partition(",")[0] for fix in results.fixes] == ["the reboot changed the addresses of db"]
+    assert results.fixes == []
+    assert [warning.partition(",")[0] for warning in results.warnings] == ["the reboot changed the addresses of db"]
 
 
 def test_new_addresses_are_named_beside_a_missing_policy():
@@ -197,7 +198,8 @@ def test_new_addresses_are_named_beside_a_missing_policy():
     assert [fix.mechanism for fix in judge(engine).fixes] == ["restart-policy"]
     results = Results(1, "", False, broken=[STAYS_DOWN, "not-recovered"])
     explain_reboots(results, SimpleNamespace(log=Events([*engine.events, NotRecovered("db", 30, "it is down")]), servers=["db"]))
-    assert [fix.mechanism for fix in results.fixes] == ["old-address", "restart-policy"]
+    assert [fix.mechanism for fix in results.fixes] == ["restart-policy"]
+    assert any("addresses of db" in warning for warning in results.warnings)
 
 
 def test_an_application_that_gives_up_does_not_wait_for_a_job_that_has_finished():

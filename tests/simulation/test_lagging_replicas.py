@@ -7,7 +7,6 @@ from math import inf
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.explanations.row_anomalies import STUCK_REPLICA
 from splitbrain.harness.run.load import driver
 from splitbrain.harness.run.load.row_end import MAX_DELAY_S, RECONNECT_S, RowEnd
 from testkit.simulation.replication import Shard
@@ -68,8 +67,8 @@ def test_a_stuck_replica_fails_the_row(tmp_path, hold_back):
     row = assessment.rows[ROW]
     (finding,) = row.findings
     assert (assessment.exit_code, finding.type, row.lost) == (1, "replicas-differ", 0)
-    assert assessment.get_part(ROW).results.fixes == [STUCK_REPLICA]
-    assert "has replicas that differ" in assessment.printed
+    assert assessment.get_part(ROW).results.fixes == [], "nothing shows why"
+    assert "has replicas that differ" in assessment.printed and "rebuild" in assessment.printed
 
 
 @pytest.mark.costly

@@ -10,6 +10,7 @@ from pathlib import Path
 from splitbrain.harness.check.explaining.step import Explanation
 from splitbrain.harness.check.explanations.behind import explain_application
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
+from splitbrain.harness.check.explanations.new_lines import add_new_lines
 from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.explanations.run_failures import note_failures
@@ -84,6 +85,7 @@ EXPLANATIONS = [
     Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
     Explanation("the comparison with the restart policies", _add_restarts),
     Explanation("the summary of the change", lambda evidence, results: explain_applied_change(results, evidence.events)),
+    Explanation("the comparison of the logs", lambda evidence, results: add_new_lines(evidence.case, results)),
     Explanation("the comparison with known findings", _add_known_finding),
     Explanation("the list of what was not reached", _add_unreached),
     Explanation(

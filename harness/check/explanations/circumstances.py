@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.explanations.log_evidence import quote_line, select_relevant_lines
 from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE, ON_SOME_NODES, may_only_be_late
 from splitbrain.harness.check.interface.inside import get_period, locate_period
 from splitbrain.harness.check.losses.first_misses import FirstMisses
@@ -35,6 +34,7 @@ from splitbrain.harness.check.timeline.intervals import (
     name_fault,
     select_active,
 )
+from splitbrain.harness.check.timeline.log_evidence import quote_line, select_relevant_lines
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.events.cluster import Nodes

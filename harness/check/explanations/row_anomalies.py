@@ -1,4 +1,4 @@
-"""Adds to a row's results how stale its reads were, and what to do about an anomaly for which no setting is known to be the cause."""
+"""Adds to a row's results how stale its reads were, and the causes that the nodes' own answers show."""
 
 from __future__ import annotations
 
@@ -8,26 +8,20 @@ from math import inf
 import msgspec
 
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
+from splitbrain.harness.core.protocols.repairs import FAILED_SAVE, REJOIN
 from splitbrain.harness.core.records.row_events import ROW_READS
 from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.core.verdicts.verdict import Staleness
 from splitbrain.harness.store.results import Results
 
 CATCH_UP_S = 1.0  # a deposed primary that has stepped down still needs a moment to fetch its successor's data
-REJOIN, STALE_READ = "rejoin", "stale-read"  # the mechanisms of these fixes
+STALE_READ = "stale-read"  # the mechanism of the fixes for reads
 NEVER_DEMOTED = Fix(
     "nothing demotes a former primary that returns, so clients that still reach it may read old data or lose writes",
-    "Let the failover manager reach it under its present address and demote it, or keep it stopped until it is rebuilt",
+    "Have a former primary rejoin as a replica once its peers have a newer one, or keep it stopped until it is rebuilt",
     REJOIN,
     cost="a demoted primary discards the writes that only it has; while it is stopped, there is one replica less",
     change=Change(obstacle="it depends on the failover manager"),
-)
-STUCK_REPLICA = Fix(
-    "a replica does not get all of its primary's data after the failure, so a failover to it would lose writes",
-    "Find in its log why it stopped following, and rebuild it from the primary",
-    REJOIN,
-    cost="it copies all data again, and serves nothing meanwhile",
-    change=Change(obstacle="it discards the replica's data"),
 )
 DEPOSED_READS = Fix(
     "a primary that has been replaced goes on answering reads, without the writes of its successor",
@@ -55,13 +49,9 @@ def explain_row_anomalies(results: Results) -> None:
 
 
 def _list_rejoin_fixes(results: Results) -> Iterator[Fix]:
-    has_repair = any(fix.mechanism not in LOSS_RULES and fix.mechanism not in READ_RULES for fix in results.fixes)
-    if has_repair:  # the node has told why it did not rejoin
-        return
-    if "two-primaries" in results.broken:
+    has_repair = any(fix.mechanism not in (*LOSS_RULES, *READ_RULES, FAILED_SAVE) for fix in results.fixes)
+    if "two-primaries" in results.broken and not has_repair:  # a repair says more precisely why the node did not rejoin
         yield NEVER_DEMOTED
-    if "replicas-differ" in results.broken:
-        yield STUCK_REPLICA
 
 
 def _list_read_fixes(results: Results) -> Iterator[Fix]:

@@ -29,20 +29,14 @@ NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or cod
 
 def add_address_fixes(events: Events, results: Results) -> None:
     """Add the fixes for a new address to those that the results already have."""
-    results.fixes.extend(select_address_fixes(events, results.broken, has_other_fix=bool(results.fixes)))
+    results.fixes.extend(select_address_fixes(events, results.broken))
 
 
-def select_address_fixes(events: Events, broken: Collection[str], has_other_fix: bool) -> list[Fix]:
-    """Return the fixes for a run whose anomalies have the types `broken`."""
+def select_address_fixes(events: Events, broken: Collection[str]) -> list[Fix]:
+    """Return the fixes for a run whose anomalies have the types `broken`; none if nobody was seen to use an old address."""
     if EXPLAINED_TYPES.isdisjoint(broken):
         return []
-    moves = [event.move for event in events.select(NodeMoved)]
-    fixes = [fix for move in moves for fix in _explain_callers(move)]
-    if fixes or has_other_fix or not moves:
-        return fixes
-    says = f"{_describe_move(moves[0])}, but no container was seen to use the old address"
-    action = "If the same node recovers from a stop, the address is the cause: give each server an ipv4_address"
-    return [Fix(says, action, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET)]
+    return [fix for event in events.select(NodeMoved) for fix in _explain_callers(event.move)]
 
 
 def _explain_callers(move: RecordedMove) -> Iterator[Fix]:

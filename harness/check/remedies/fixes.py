@@ -7,13 +7,14 @@ that has the risk. A few symptoms can fit by chance, so nothing is named unless 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from math import inf
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_power_cut
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, blame_crash, is_last_before_total_power_cut
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
-from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, select_repairs
+from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TWO_PRIMARIES, list_unsaved_nodes, select_repairs
 from splitbrain.harness.check.remedies.retention import select_retention_fixes
 from splitbrain.harness.check.remedies.shared_data import list_shared_data_risks
 from splitbrain.harness.check.timeline.primary_polls import Polls
@@ -22,7 +23,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import RisksRead, SettingsOverridden
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.protocols.repairs import TORN_FILE
+from splitbrain.harness.core.protocols.repairs import FAILED_SAVE, TORN_FILE
 from splitbrain.harness.core.verdicts.fixes import Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
@@ -54,12 +55,14 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
     recorded = _read_recorded(events)
     is_about_data = not AVAILABILITY_TYPES.issuperset(results.broken)
     has_suspects = is_about_data and (recorded.found or recorded.unread)
-    if not has_suspects and BROKEN_NODE_TYPES.isdisjoint(results.broken):
+    if not has_suspects and {*BROKEN_NODE_TYPES, TWO_PRIMARIES}.isdisjoint(results.broken):
         return []
     fates = find_fates(case.timeline, results.at_end)
     evidence = Evidence(case.timeline, fates, case.context.servers)
     fixes = _explain_symptoms(case, results, recorded, evidence) if has_suspects else []
     repairs = select_repairs(case, results, evidence, recorded.found)
+    if any(fix.mechanism == FAILED_SAVE for fix in repairs):  # with that save, the stop would have lost nothing
+        fixes = [fix for fix in fixes if fix.mechanism != "crash"]
     # If no setting repairs a torn file, syncing it at least makes the damage rare.
     preventions = list_companions([fix for fix in repairs if fix.change and fix.change.obstacle], events)
     retentions = select_retention_fixes(case, results, evidence.serving if recorded.fails_over else ())
@@ -123,6 +126,9 @@ def _list_serving(events: Events) -> set[str]:
 def _explain_symptoms(case: Case, results: Results, recorded: RecordedRisks, evidence: Evidence) -> list[Fix]:
     lost, stale = take_sample(evidence.fates.lost), _list_stale_reads(case, results)
     loss_matches = _prefer_failover(_match(lost, LOSS_RULES, recorded.found, evidence), lost, evidence)
+    loss_matches = [_withdraw_saved(match, lost, case, evidence) for match in loss_matches]
+    if TWO_PRIMARIES in results.broken:
+        loss_matches = _withdraw_split_brain(loss_matches, lost, evidence)
     matches = _keep_if_most_explained(loss_matches, len(lost))
     matches += _keep_if_most_explained(_match(stale, READ_RULES, recorded.found, evidence), len(stale))
     if recorded.unread and (lost or stale) and not matches:
@@ -168,6 +174,21 @@ def _prefer_failover(matches: Sequence[Match], lost: Sequence[Write], evidence: 
     by_failover = {at for match in matches if match.mechanism == "failover" for at in match.explained}
     withdrawn = {at for at in by_failover if not is_last_before_total_power_cut(lost[at], evidence)}
     return [match._replace(explained=match.explained - withdrawn) if match.mechanism == "power-cut" else match for match in matches]
+
+
+def _withdraw_saved(match: Match, lost: Sequence[Write], case: Case, evidence: Evidence) -> Match:
+    """Withdraw from crashes the writes of servers that saved everything before they ended."""
+    if match.mechanism != "crash" or not match.explained:
+        return match
+    unsaved = list_unsaved_nodes(case, evidence, match.found)
+    return match._replace(explained=frozenset(at for at in match.explained if not blame_crash(lost[at], evidence).isdisjoint(unsaved)))
+
+
+def _withdraw_split_brain(matches: Sequence[Match], lost: Sequence[Write], evidence: Evidence) -> list[Match]:
+    """Withdraw the writes that two primaries took after the failure had ended. No replica was behind: there was none."""
+    ended = max((fault.certain[1] or fault.end or inf for fault in evidence.faults), default=inf)
+    withdrawn = {at for at, write in enumerate(lost) if write.call.time > ended}
+    return [match._replace(explained=match.explained - withdrawn) for match in matches]
 
 
 def _keep_if_most_explained(matches: Sequence[Match], count: int) -> list[Match]:

@@ -87,4 +87,4 @@ def _explain_erasure(change: AppliedChange) -> list[str]:
     for service, cause in change.emptied.items():
         services_by_cause.setdefault(cause, []).append(service)
     causes = [f"{change.file} recreates {format_name_list(services)}, and {cause}" for cause, services in services_by_cause.items()]
-    return causes or [f"with {change.file}, the new containers ignore the old files, or the data was only in memory"]
+    return causes or [f"the data was there until {change.file} was applied; the run does not show what erased it"]

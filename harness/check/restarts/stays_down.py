@@ -12,7 +12,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.remedies import addresses
 from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
 from splitbrain.harness.check.restarts.left_down import add_cure, note_left_down
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
@@ -21,7 +20,6 @@ from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.records.restarts import STAYS_DOWN, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
 
@@ -68,7 +66,7 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
     """Add what the reboots left down to the results, with a fix if that is a finding, and otherwise with a cure."""
     boots = _read_boots(context.log)
     results.warnings += dict.fromkeys(_describe_unneeded(boots))
-    _explain_moves(results, boots, context.log)
+    _note_moves(results, boots, context.log)
     absences = [absence for absence in _list_absences(boots) if absence.is_certain]
     if not absences:
         _explain_escapes(results, boots, context.log)
@@ -178,18 +176,14 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
             yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy"
 
 
-def _explain_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:
-    """Name the new addresses as a possible cause, if the system did not recover and nothing else explains that."""
+def _note_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:
+    """Mention the new addresses if the system did not recover. Nothing shows that they are the cause, so they get no fix."""
     services = sorted({service for boot in boots for service in _list_moved_services(boot)})
     has_recovered = not events.has(NotRecovered)
     if not services or results.valid is True or results.fixes or (has_recovered and list(results.broken) == [STAYS_DOWN]):
         return
     says = f"the reboot changed the addresses of {', '.join(services)}, since Docker assigns them in the order of the starts"
-    if addresses.EXPLAINED_TYPES.isdisjoint(results.broken):
-        results.warnings.append(says)
-        return
-    action = "If anything remembers one, as the row new-address shows, let it use a host name, or give each server an ipv4_address"
-    results.fixes.append(Fix(says, action, addresses.MECHANISM, cost=addresses.LOOKUP_COST, change=addresses.NEEDS_SUBNET))
+    results.warnings.append(says)
 
 
 def _list_moved_services(boot: Boot) -> list[str]:

@@ -51,6 +51,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     options     the target's options that make this change, each as NAME=VALUE
     cost        what the change costs, such as latency or availability, as a clause without a period
     change      how a Compose override makes the change, if a `FixWriter` can
+    saved_line  a regular expression for what a server logs if it has saved everything as it was stopped; the setting then lost nothing
     """
 
     mechanisms: tuple[Mechanism, ...]
@@ -59,6 +60,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     options: tuple[str, ...] = ()
     cost: str = ""
     change: Change | None = None
+    saved_line: str = ""
 
 
 class FoundRisk(msgspec.Struct):

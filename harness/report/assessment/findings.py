@@ -12,7 +12,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.util.log_templates import make_log_template
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER, label_nodes, split_quoted_output
 from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
@@ -25,7 +26,8 @@ from splitbrain.harness.store.results import Results
 
 WHAT_LABEL, WHY_LABEL, COST_LABEL = "what happened", "why", "cost of fix"
 PROJECT_FIX_LABEL, CLIENT_FIX_LABEL, NO_FIX_LABEL = FIX_LABELS = "project fix", "client fix", "fix"
-UNKNOWN_CAUSE = "none of the settings that Splitbrain reads explains it"
+NEW_LINES_LABEL, MAX_NEW_LINES = "new in logs", 3
+UNKNOWN_CAUSE = "not known: no setting, answer or log line of this run is a cause that Splitbrain knows"
 UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
 UNKNOWN_COST = "not known"
 NOT_PROVOKED = "nothing yet: none of the failures provokes this"
@@ -133,7 +135,7 @@ def _tell_chore(chore: AssessedChore, fix: Fix) -> ToldFinding:
 
 def _tell(cause: _Cause, results: Results) -> ToldFinding:
     happened = list(_describe_symptoms(cause.symptoms)) or [NOT_PROVOKED]
-    advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms[0])
+    advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms, results)
     return ToldFinding("", _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
 
 
@@ -178,7 +180,7 @@ def _describe_occasion(rows: Sequence[AssessedRow]) -> str:
 
 def _advise(fixes: Sequence[Fix], override: Override | None) -> Iterator[Part]:
     """Yield why it happened, and then each fix with its own cost: first those of the project, then those of the clients."""
-    yield WHY_LABEL, list(dict.fromkeys(fix.says for fix in fixes))
+    yield WHY_LABEL, list({split_quoted_output(fix.says)[0]: fix.says for fix in fixes}.values())  # one quote of a cause is enough
     distinct = {fix.action: fix for fix in fixes}.values()
     for fix in sorted(distinct, key=lambda fix: fix.client):
         yield from _describe_fix(fix, override)
@@ -204,7 +206,20 @@ def locate_action(action: str, override: Override | None) -> str:
     return f". This is left to you, since {why}" if why else ""
 
 
-def _advise_without_fix(symptom: Symptom) -> Iterator[Part]:
+def _advise_without_fix(symptoms: Sequence[Symptom], results: Results) -> Iterator[Part]:
     yield WHY_LABEL, [UNKNOWN_CAUSE]
-    yield NO_FIX_LABEL, [symptom.hint or UNKNOWN_FIX]
+    if quotes := _quote_new_lines(symptoms, results):
+        yield NEW_LINES_LABEL, quotes
+    yield NO_FIX_LABEL, [symptoms[0].hint or UNKNOWN_FIX]
     yield COST_LABEL, [UNKNOWN_COST]
+
+
+def _quote_new_lines(symptoms: Sequence[Symptom], results: Results) -> list[str]:
+    """Return a few lines that only the failing system has logged, without those that the symptoms quote."""
+    quotes: dict[str, str] = {}  # by shape
+    for symptom in symptoms:
+        own = results.parts[symptom.row.part]
+        for line in own.new_lines:
+            if not any(line.text.removesuffix("…") in each.says for each in symptoms):
+                quotes.setdefault(make_log_template(line.text), f"{own.names.get(line.node, line.node)}{LOGGED_MARKER}{line.text}")
+    return list(quotes.values())[:MAX_NEW_LINES]

@@ -71,7 +71,7 @@ def describe_scope(results: Results) -> Iterator[Part]:
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
-    yield "shutdown", _describe_forced_stops(results)
+    yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
     yield "not played", _describe_omissions(results)
     yield "not tested", _describe_untested(results)
     yield "not checked", describe_unchecked_chores(results)
@@ -224,13 +224,6 @@ def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
     yield describe_accepted_loss(own)
     yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
-
-
-def _describe_forced_stops(results: Results) -> list[str]:
-    sentences = _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
-    if sentences and "copy_of" in results.tested:
-        sentences.append("a longer stop_grace_period helps, unless a script keeps the stop signal from the server")
-    return sentences
 
 
 def _describe_omissions(results: Results) -> list[str]:

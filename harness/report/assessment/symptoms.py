@@ -12,7 +12,7 @@ from enum import IntEnum
 from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
-from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, REJOIN
+from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
 from splitbrain.harness.check.remedies import addresses, restart_policies, retention, volumes
 from splitbrain.harness.check.restarts import applied_change
@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.records.restarts import STAYS_DOWN
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.report.assessment.losses import format_share, format_span, has_lost_all_before
@@ -58,17 +59,19 @@ HARM_BY_TYPE = {
     STAYS_DOWN: Harm.LEFT_DOWN,
     **dict.fromkeys((NO_FAILOVER, "latency-too-high", *OUTAGE_TYPES), Harm.OUTAGE),
 }
-REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM, REJOIN)
+REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM)
 HARM_BY_MECHANISM: dict[str, Harm] = {
     **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM), Harm.LOSS),
     **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),
     **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
+    repairs.FAILED_SAVE: Harm.LOSS,
     restart_policies.MECHANISM: Harm.LEFT_DOWN,
     applied_change.ERASURE: Harm.LOSS,
     applied_change.FAILED_START: Harm.BROKEN_NODE,
     LOGIN_REMOVED: Harm.WRONG_ANSWERS,
     **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR, "outage"), Harm.OUTAGE),
 }
+REBUILD_REPLICA = "find in the replica's log why it stopped following, and rebuild it from the primary"
 NO_HARM_YET = "no write was lost this time, but some can be lost"
 SPLIT_BRAIN_FIX = replace(
     DEPOSED_READS, says="a replaced primary does not know that at once, so clients that still reach it may read old data or lose writes"
@@ -116,10 +119,19 @@ def _list_violations(row: AssessedRow, own: Results) -> list[Symptom]:
     types_by_harm: dict[Harm, list[str]] = {}
     for type_ in dict.fromkeys(finding.type for finding in row.findings if finding.fails):
         types_by_harm.setdefault(HARM_BY_TYPE.get(type_, usual_harm), []).append(type_)
+    _join_split_brain(types_by_harm, own.fixes)
     symptoms = [_make_violation(row, own, harm, types) for harm, types in sorted(types_by_harm.items())]
     symptoms = symptoms or [Symptom(row, usual_harm, describe_part(own), fails=True)]
     _share_fixes(symptoms, own.fixes)
     return symptoms
+
+
+def _join_split_brain(types_by_harm: dict[Harm, list[str]], fixes: Sequence[Fix]) -> None:
+    """Tell two primaries that remain together with the missing writes, unless those have a cause of their own."""
+    broken = types_by_harm.get(Harm.BROKEN_NODE, [])
+    has_own_cause = any(HARM_BY_MECHANISM.get(fix.mechanism) is Harm.LOSS for fix in fixes)
+    if TWO_PRIMARIES in broken and Harm.LOSS in types_by_harm and not has_own_cause:
+        types_by_harm[Harm.LOSS] += types_by_harm.pop(Harm.BROKEN_NODE)
 
 
 def _share_fixes(symptoms: Sequence[Symptom], fixes: Sequence[Fix]) -> None:
@@ -143,9 +155,12 @@ def _make_violation(row: AssessedRow, own: Results, harm: Harm, types: list[str]
         sentences = _reword_loss(sentences, row, own)
     if NOT_RECOVERED in types:
         sentences += describe_broken_nodes(own)  # last, since they end with a quoted log line
+    if REPLICAS_DIFFER in types:
+        hint = hint or REBUILD_REPLICA
     excesses = [finding.exceeds for finding in row.findings if finding.exceeds and finding.type in types]
     sentences += [f"worse than accepted: {excess}" for excess in excesses]
-    return Symptom(row, harm, "; ".join(filter(None, sentences)), True, types, hint=hint)
+    labelled = [label_nodes(sentence, own.names) for sentence in sentences if sentence]  # singly, since names after a quote are left alone
+    return Symptom(row, harm, "; ".join(labelled), True, types, hint=hint)
 
 
 def _narrow_results(own: Results, harm: Harm, types: list[str]) -> Results:

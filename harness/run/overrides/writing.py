@@ -11,7 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.remedies.fixes import list_companions
+from splitbrain.harness.check.remedies.fixes import DURABILITY, list_companions
+from splitbrain.harness.check.remedies.precedence import explain_crash_loop, explain_failed_save
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
 from splitbrain.harness.core.events.cluster import NodesApart
 from splitbrain.harness.core.events.collection import Events
@@ -62,7 +63,7 @@ def write_override(
                 copy_plan = _plan_copy(plan, events)
                 project = Project(copy_plan.copy_source, plan.compose)
             edited = _edit(fix, events)
-            _check_policy(edited.change, runs, written)
+            _check_harm(fix, edited, parts, runs, written)
             draft = make_draft(folder, project, storage, [*written, edited])
         except Unwritable as error:
             override.unapplied[fix.action] = str(error)
@@ -87,11 +88,16 @@ def _is_policy(change: Change | None) -> bool:
     return change is not None and change.program == RESTART_PROGRAM
 
 
-def _check_policy(change: Change, runs: Sequence[Events], written: Sequence[EditedFix]) -> None:
-    """Raise Unwritable for a restart policy with which a crash would lose more data than before."""
-    if not _is_policy(change):
-        return
-    if why := explain_unsafe_policy(change, runs, [fix.action for fix in written]):
+def _check_harm(fix: Fix, edited: EditedFix, parts: Sequence[Results], runs: Sequence[Events], written: Sequence[EditedFix]) -> None:
+    """Raise Unwritable for a change that would fail or harm, unless something that the override lacks is done first."""
+    services = {edit.service for edit in edited.edits}
+    actions = [each.action for each in written]
+    why = ""
+    if _is_policy(edited.change):
+        why = explain_unsafe_policy(edited.change, runs, actions) or explain_crash_loop(services, parts, actions)
+    elif fix.mechanism in DURABILITY:
+        why = explain_failed_save(services, parts)
+    if why:
         raise Unwritable(why)
 
 

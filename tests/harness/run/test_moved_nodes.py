@@ -59,7 +59,7 @@ async def test_a_proxy_that_keeps_the_old_address_has_not_recovered(follow):
     events, _ = await follow(n3=1000)
     (lost,) = [event for event in events if event["event"] == "not-recovered"]
     assert (lost["node"], lost["waited_s"]) == ("n3", PROXY_LIMIT_S)
-    (fix,) = select_address_fixes(Events.of(events), ["not-recovered"], has_other_fix=False)
+    (fix,) = select_address_fixes(Events.of(events), ["not-recovered"])
     assert fix.says == "n1 moved from 10.0.0.2 to 10.0.0.9, but n3 still connects to the old address"
     assert "`resolvers`" in fix.action
 
@@ -69,14 +69,15 @@ async def test_a_proxy_may_keep_it_for_a_while(follow, cache_s):
     events, waited_s = await follow(n3=cache_s)
     assert [(event["event"], event["callers"]) for event in events] == [("moved", [])]
     assert cache_s < waited_s < cache_s + 10
+    assert select_address_fixes(Events.of(events), ["not-recovered"]) == [], "nobody was seen to use the old address"
 
 
 async def test_other_callers_fail_nothing_but_explain_a_failure(follow):
     events, waited_s = await follow(n2=1000, n4=1000)
     assert [event["event"] for event in events] == ["moved", "untested"]
     assert waited_s < 10
-    assert select_address_fixes(Events.of(events), ["lost-write"], has_other_fix=False) == []
-    of_sentinel, of_service = select_address_fixes(Events.of(events), ["two-primaries"], has_other_fix=False)
+    assert select_address_fixes(Events.of(events), ["lost-write"]) == []
+    of_sentinel, of_service = select_address_fixes(Events.of(events), ["two-primaries"])
     assert "n2 still connects" in of_sentinel.says and "resolve-hostnames" in of_sentinel.action
     assert "n4 still connects" in of_service.says
 

@@ -402,6 +402,14 @@ def test_a_kafka_that_is_not_configured_by_variables_gets_none(launch):
     assert override.unapplied and not override.file
 
 
+def test_a_server_that_cannot_write_its_folder_is_not_told_to_write_more():
+    write_compose(Path(), {"db": {"image": "redis"}})
+    part = make_part(events=[{"event": "nodes", "nodes": ["n1", "n2"], "roles": {"n1": "db", "n2": "db"}}])
+    part.fixes.append(Fix("it cannot save", "Let it write", "failed-save", nodes=["n1"], change=Change(obstacle="it is yours")))
+    override = write(part)
+    assert (override.file, set(override.unapplied)) == ("", {"Fix it", "Let it write"})
+
+
 def test_a_restart_policy_needs_no_node_and_joins_the_other_changes():
     limited = {"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": 3}}}
     write_compose(Path(), {"db": {"image": "redis"}, "app": limited})

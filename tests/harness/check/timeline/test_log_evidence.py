@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.check.explanations.log_evidence import MAX_QUOTE_LENGTH, select_relevant_lines
+from splitbrain.harness.check.timeline.log_evidence import MAX_QUOTE_LENGTH, select_relevant_lines
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.run.watchers.absent_node import LogReader

@@ -13,10 +13,12 @@ from typing import NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.secrets.masking import mask_output
+from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.verdicts.verdict import Wrote
 from splitbrain.harness.store.logs import LogLine
 
-MAX_QUOTE_LENGTH = 85
+MAX_QUOTE_LENGTH, MAX_FINDING_QUOTE_LENGTH = 85, 160
 _DATA = r"(?:data|entries|messages|transactions|records|writes|changes|commits|oplog|wal|log|journal)"
 _PRIMARY = r"(?:leader|primary|master)"
 EVENT_PATTERNS = (  # by kind of event; both the kinds and their patterns are ordered by relevance
@@ -71,7 +73,7 @@ def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], max_
         lower = line.text.lower()
         if not any(word in lower for word in PREFILTER_WORDS):
             continue
-        text = _LINE_PREFIX.sub("", _extract_message(line.text)).strip()
+        text = strip_line(line.text)
         if (match := _match_patterns(text)) is not None:
             ranked = (match.words, line.node not in nodes, line.time, line.node, _shorten_around(text, match.at))
             best[match.kind] = min(ranked, best.get(match.kind, ranked))
@@ -80,7 +82,17 @@ def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], max_
 
 def quote_line(line: LogLine) -> Wrote:
     """Return a line without its time and level, shortened."""
-    return Wrote(line.node, round(line.time / 1e9, 1), _shorten_around(_LINE_PREFIX.sub("", _extract_message(line.text)).strip(), 0))
+    return Wrote(line.node, round(line.time / 1e9, 1), _shorten_around(strip_line(line.text), 0))
+
+
+def quote_text(text: str) -> str:
+    """Return a log line for a finding: without its time, its level and secrets, and shortened."""
+    return shorten(" ".join(strip_line(mask_output(text)).split()), MAX_FINDING_QUOTE_LENGTH)
+
+
+def strip_line(text: str) -> str:
+    """Return what a log line says, without its time and level."""
+    return _LINE_PREFIX.sub("", _extract_message(text)).strip()
 
 
 @cache

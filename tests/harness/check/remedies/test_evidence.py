@@ -1,0 +1,130 @@
+"""A finding names a cause only with evidence from its run. Without any, it quotes what only the failing system has logged."""
+
+import msgspec
+import pytest
+
+from splitbrain.harness.check.checking import read_and_check
+from splitbrain.harness.check.explanations import new_lines
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.remedies.precedence import explain_crash_loop, explain_failed_save
+from splitbrain.harness.core.records.row_events import ROW_LOAD
+from splitbrain.harness.core.verdicts.fixes import FoundRisk, RecordedRisks, Risk
+from splitbrain.harness.report.assessment.findings import NEW_LINES_LABEL, PROJECT_FIX_LABEL, UNKNOWN_CAUSE, WHY_LABEL, tell_findings
+from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
+from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
+from testkit.harness.assessments import SimulatedAssessment
+
+STOP_S, BACK_S, END_S = 5, 7, 18
+SERVICES = {"n1": "one", "n2": "two", "n3": "three"}
+REDIS = "1:M 05 Jan 2027 10:00:05.120"
+DENIED = f"{REDIS} # Failed opening the temp RDB file temp-1.rdb (in server root dir /data) for saving: Permission denied"
+UNSAFE_BOOTSTRAP = "2027-01-05 10:00:08 0 [ERROR] WSREP: It may not be safe to bootstrap the cluster from this node."
+ASYNCHRONOUS = Risk(("failover",), "replication is asynchronous", "Wait for a replica", cost="latency")
+
+
+def begin_run(*risks):
+    run = SimulatedRun(END_S)
+    run.events[0]["roles"] = SERVICES
+    run.emit(0, "start", wall_ns=0).emit(0, "primary-changed", primaries=["n1"], before=[])
+    return run.emit(0, "risks", **msgspec.to_builtins(RecordedRisks([FoundRisk(risk, False, NODES) for risk in risks])))
+
+
+def lose_all_in_a_stop(*risks):
+    run = begin_run(*risks).inject("stop", STOP_S, BACK_S, nodes=NODES)
+    return run.add_load(lambda at, *_: LOSE if at < STOP_S else REFUSE if at < BACK_S else None, rate=5)
+
+
+def assess(folder, run, **logs):
+    """Return the run's own results, and the parts of each finding. A log is a list of (second, line)."""
+    assessment = SimulatedAssessment(folder).play("primary-stop", run=run)
+    (name,) = assessment.parts
+    for node, lines in logs.items():
+        (assessment.folder / name / "logs" / node).mkdir(exist_ok=True)
+        (assessment.folder / name / "logs" / node / "service.log").write_text("".join(f"00:00:{at:06.3f} {text}\n" for at, text in lines))
+    own = assessment.parts[name] = read_and_check(assessment.folder / name, CheckRequest())[1]
+    own.services = SERVICES
+    assert (own.valid, own.incomplete) == (False, [])
+    return own, [dict(finding.parts) for finding in tell_findings(finish_folder(assessment.folder, assessment.record, assessment.parts))]
+
+
+def test_an_unknown_cause_quotes_the_new_lines_with_errors_first(tmp_path):
+    first = [(1, "ERROR: no reply from 10.0.0.2 in 31 ms"), (5.1, "ERROR: no reply from 10.0.0.77 in 4 ms"), (5.2, "stopping")]
+    second = [(1, "starting up"), (5.3, "closing files"), *((6 + at / 10, f"cannot open file {at}") for at in range(9))]
+    third = [(7, "starting up"), (7.5, "cannot open file 12"), (8, "FATAL: lost redis://app:hunter2secret@two/0")]
+    _, (finding,) = assess(tmp_path, lose_all_in_a_stop(), n1=first, n2=second, n3=third)
+    assert finding[WHY_LABEL] == [UNKNOWN_CAUSE]
+    fatal, *others = finding[NEW_LINES_LABEL]
+    assert fatal.startswith("three logged: FATAL: lost redis://app:") and "hunter2secret" not in fatal
+    assert others == ["two logged: cannot open file 0", "one logged: stopping"]
+
+
+def test_repeats_do_not_hide_a_late_error(tmp_path, monkeypatch):
+    monkeypatch.setattr(new_lines, "MAX_COMPARED_LINES", 3)
+    own, _ = assess(tmp_path, lose_all_in_a_stop(), n1=[*((6, f"request {number}") for number in range(50)), (9, "error: no log")])
+    assert [line.text for line in own.new_lines] == ["error: no log", "request 0"]
+
+
+@pytest.mark.parametrize(
+    ("line", "mechanisms"),
+    [
+        ((5.1, f"{REDIS} * DB saved on disk"), []),
+        ((5.1, "27:C 05 Jan 2027 10:00:05.120 * DB saved on disk"), ["crash"]),  # a background save lacks the latest writes
+        ((3, f"{REDIS} * DB saved on disk"), ["crash"]),
+        ((5.1, DENIED), ["failed-save"]),
+        ((9, DENIED), ["crash"]),
+    ],
+)
+def test_a_loss_in_a_stop_is_explained_by_what_became_of_the_last_save(tmp_path, line, mechanisms):
+    own, _ = assess(tmp_path, lose_all_in_a_stop(NO_APPEND_ONLY_FILE), n1=[line])
+    assert [fix.mechanism for fix in own.fixes] == mechanisms
+
+
+def test_a_failed_save_is_quoted_and_comes_before_other_changes(tmp_path):
+    own, (finding,) = assess(tmp_path, lose_all_in_a_stop(NO_APPEND_ONLY_FILE), n1=[(5.1, DENIED)])
+    assert finding[WHY_LABEL][0].endswith(f"one logged: {DENIED.partition('# ')[2]}")
+    assert NEW_LINES_LABEL not in finding
+    assert (bool(explain_failed_save({"one"}, [own])), explain_failed_save({"two"}, [own])) == (True, "")
+
+
+@pytest.mark.parametrize(("kind", "is_withheld"), [("stop", True), ("power", False)])
+def test_a_member_that_always_bootstraps_is_named_and_gets_no_restart_policy(tmp_path, kind, is_withheld):
+    run = begin_run().inject(kind, STOP_S, BACK_S, {"n1": None}, nodes=["n1"]).add_load(lambda *_: None, rate=5)
+    run.emit(8, "unexpected-exit", node="n1", code=1).emit(END_S + 2, "not-recovered", node="n1", waited_s=4, says="it is down")
+    own, (finding,) = assess(tmp_path, run, n1=[(7.9, UNSAFE_BOOTSTRAP)])
+    assert "--wsrep-new-cluster" in finding[WHY_LABEL][0]
+    assert bool(explain_crash_loop({"one", "two"}, [own], [])) is is_withheld
+    assert explain_crash_loop({"two"}, [own], []) == explain_crash_loop({"one"}, [own], [own.fixes[0].action]) == ""
+
+
+class SplitRun(SimulatedRun):
+    """A row in which n1 alone has the writes that it took from `split_s` on, and lacks those of the others."""
+
+    split_s = BACK_S
+
+    def store(self, folder):
+        adds = [op for op in self.ops if (op.f, op.type) == ("add", "ok")]
+        for number, node in enumerate(NODES):
+            held = [op.value for op in adds if op.time < self.split_s * 1e9 or (op.node == "n1") == (node == "n1")]
+            self.add_call(END_S + 3.1, END_S + 3.2, 10**6 + number, "read", None, node, result=held)
+        return self.store_as("set", folder, load_style=ROW_LOAD, failure="primary-stop")
+
+
+def split_brain(kind, split_s, end_s):
+    run = SplitRun(END_S)
+    run.events, run.split_s = begin_run(ASYNCHRONOUS).events, split_s
+    run.inject(kind, STOP_S, end_s, nodes=["n1"]).add_load(lambda *_: None, rate=10)
+    run.emit(6, "primary-changed", primaries=["n2"], before=["n1"]).emit(BACK_S, "primary-changed", primaries=["n1", "n2"], before=["n2"])
+    return run.emit(END_S, "primaries-remain", nodes=["n1", "n2"], waited_s=60)
+
+
+@pytest.mark.parametrize(("line", "is_repmgr"), [('[NOTICE] monitoring cluster primary "pg1" (ID: 1)', True), ("ready", False)])
+def test_two_primaries_explain_the_writes_that_they_took_after_the_failure(tmp_path, line, is_repmgr):
+    own, (finding,) = assess(tmp_path, split_brain("stop", BACK_S, BACK_S), n1=[(8, line)])
+    assert [fix.mechanism for fix in own.fixes] == ["rejoin"]
+    assert ("repmgr node rejoin" in finding[PROJECT_FIX_LABEL][0]) is is_repmgr
+
+
+def test_writes_during_the_failure_keep_their_own_cause(tmp_path):
+    own, findings = assess(tmp_path, split_brain("partition", STOP_S, END_S - 3))
+    assert ([fix.mechanism for fix in own.fixes], len(findings)) == (["failover", "rejoin"], 2)
