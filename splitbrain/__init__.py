@@ -268,7 +268,7 @@ _EXPORTS = {
     "Repair": _Export("splitbrain.harness.core.protocols.repairs", "line mechanism says action change cost is_fatal needs"),
     "Require": _Export("splitbrain.harness.core.protocols.checker_spec", "f where min_ok per_node"),
     "Result": _Export("splitbrain.harness.core.protocols.capabilities", "value ext"),
-    "Risk": _Export("splitbrain.harness.core.verdicts.fixes", "mechanisms says action options cost change"),
+    "Risk": _Export("splitbrain.harness.core.verdicts.fixes", "mechanisms says action options cost change", internal="saved_line"),
     "run": _Export("splitbrain.harness.testing.calls"),
     "run_scenarios": _Export("splitbrain.harness.testing.scenarios"),
     "RunData": _Export("splitbrain.harness.report.panel", "results events folder", internal="log"),
