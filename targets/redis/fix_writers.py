@@ -15,6 +15,7 @@ from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER,
 
 DEFAULT_PORT = 6379
 LOGINS_CONFIRMED = "LOGINS_ARE_IN_FILES"
+ROLES_CONFIRMED = "ROLES_OUTLAST_A_RESTART"
 
 # With appendonly, Redis reads only that file, which may begin with a snapshot. The snapshot is the later one if the server has run without
 # the override. It counts from when it was begun, since writes go on meanwhile. A mere restart of the container compares no clocks.
@@ -71,6 +72,15 @@ if called "acl|config.resetstat"; then for user in $(ask acl users); do
 done; fi
 """
 
+# A promoted server that starts as a replica again replaces its data with that of the former primary, which may lack the later writes.
+CHECK_ROLE = r"""started=$(env; grep -hv "^#" $files /dev/null 2>/dev/null)
+if [ "$ROLES_OUTLAST_A_RESTART" != yes ] && ask info replication | grep -qx role:master &&
+  ask info commandstats | grep -Eq "^cmdstat_(replicaof|slaveof):" &&
+  printf "%s\n" "$started" | grep -Eiq "(replicaof|slaveof) |REPLICATION_MODE=(replica|slave)"; then
+  fail "This server was promoted, but would start as a replica. Undo the failover first, or export ROLES_OUTLAST_A_RESTART=yes."
+fi
+"""
+
 WRITE_FILE = r"""ask config set appendonly yes
 while ask info persistence | grep -Eq "^aof_rewrite_(in_progress|scheduled):1"; do sleep 1; done
 ask info persistence | grep -Ec "^aof_(enabled:1|last_bgrewrite_status:ok)" | grep -qx 2 || fail "The file was not written."
@@ -98,10 +108,10 @@ class RedisWriter(FixWriter):
         add_prelude(service, ADOPT_SNAPSHOT.format(folder=shlex.quote(folder), product=_name_product(service.launch)))
 
     def list_checks(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:
-        """Yield the steps that fail if a new container would lack a login of the running server, or a replica is cut off."""
+        """Yield the steps that fail if a new container would lack a login of the running server, or could copy older data."""
         says = f"Check the logins and the replication of {launch.service}. Its login, if any, must be in {REDIS_PASSWORD} and {REDIS_USER}"
         for index in range(1, containers + 1):
-            yield _run_script(launch, index, says, CHECK, LOGINS_CONFIRMED)
+            yield _run_script(launch, index, says, CHECK_ROLE + CHECK, LOGINS_CONFIRMED, ROLES_CONFIRMED)
 
     def list_saves(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:
         """Yield the steps after which the running server has all writes in a file, even if it has no time for a snapshot when it stops."""

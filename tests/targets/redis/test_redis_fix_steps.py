@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.verdicts.fix_steps import START_ARGUMENTS
-from splitbrain.targets.redis.fix_writers import LOGINS_CONFIRMED, RedisWriter
+from splitbrain.targets.redis.fix_writers import LOGINS_CONFIRMED, ROLES_CONFIRMED, RedisWriter
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER
 from testkit.harness.copies import write_compose
@@ -68,6 +68,24 @@ def describe_server(calls, password="", users="default"):
 )
 @pytest.mark.promise(name="logins-kept")
 def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, arguments, variables, passes):
+    assert succeeds(RedisWriter().list_checks(LAUNCH, 1), server, arguments, **variables) is passes
+
+
+@pytest.mark.parametrize(
+    ("role", "calls", "arguments", "variables", "passes"),
+    [
+        ("master", ["replicaof"], "--replicaof lead 6379", {}, False),
+        ("master", ["slaveof"], "replica.conf", {}, False),
+        ("master", ["slaveof"], "/run.sh", {"REDIS_REPLICATION_MODE": "slave"}, False),
+        ("master", ["slaveof"], "redis-server", {}, True),
+        ("master", [], "-c [ $FIRST ] || set -- --replicaof lead 6379", {}, True),
+        ("slave", ["slaveof"], "replica.conf", {}, True),
+        ("master", ["slaveof"], "replica.conf", {ROLES_CONFIRMED: "yes"}, True),
+    ],
+)
+def test_the_steps_end_if_a_promoted_server_would_start_as_a_replica(role, calls, arguments, variables, passes):
+    Path("replica.conf").write_text("slaveof lead 6379\n")
+    server = describe_server(calls) | {"info replication": f"role:{role}\r"}
     assert succeeds(RedisWriter().list_checks(LAUNCH, 1), server, arguments, **variables) is passes
 
 
