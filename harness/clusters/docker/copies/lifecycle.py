@@ -26,7 +26,7 @@ from splitbrain.harness.clusters.docker.copies.changes.change_preparation import
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
-from splitbrain.harness.clusters.docker.copies.isolation.command_gate import gate_commands
+from splitbrain.harness.clusters.docker.copies.isolation.command_gate import gate_commands, refuse_ungated_commands
 from splitbrain.harness.clusters.docker.copies.isolation.filling import fill_private_copies, survey_engine_host
 from splitbrain.harness.clusters.docker.copies.isolation.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply, name_default_images
@@ -182,6 +182,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         others=found.others,
     )
     refuse_commands_on_original([source.set_up, *settings.commands], original)
+    refuse_ungated_commands([source.set_up, *settings.commands], found.open_ports)
     if settings.stored_settings:
         with contextlib.closing(Engine()) as engine, engine.translate_errors("reading the original's settings"):
             ensure_images(engine, None, settings.offline, say)

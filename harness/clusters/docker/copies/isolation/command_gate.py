@@ -1,6 +1,7 @@
 """Keeps a user's commands from the published ports of a copy's original.
 
 `user_commands.py` refuses a command that names such a port. But it cannot see into a Makefile, nor know a client's default address.
+Where there is no gate, as on macOS, a command that could connect is refused while the original publishes a port.
 """
 
 from __future__ import annotations
@@ -8,17 +9,23 @@ from __future__ import annotations
 import contextlib
 import errno
 import functools
+import os
 import threading
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from splitbrain.harness.clusters.clients.connect_gate import ConnectGate, explain_missing_gate
 from splitbrain.harness.clusters.clients.original_addresses import is_local
 from splitbrain.harness.clusters.clients.own_sockets import is_own_address
 from splitbrain.harness.clusters.docker.compose.scratch import uses_snap
 from splitbrain.harness.clusters.install.commands import run_local_command
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed
-from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
 from splitbrain.harness.core.util.procfs import LISTENING, SocketAddress, read_sockets
+from splitbrain.harness.core.util.shell_syntax import list_texts, parse_script
+
+# These connect to no server from this machine, and start no other program on it.
+OFFLINE_PROGRAMS = ("docker", "docker-compose", "sleep", "seq", "echo", "printf", "cat", "grep", "test", "true", "set", "break", "exit")
 
 _open_copies: list[Copy] = []
 
@@ -31,6 +38,23 @@ def gate_commands(copy: Copy) -> Iterator[None]:
         yield
     finally:
         _open_copies.remove(copy)
+
+
+def refuse_ungated_commands(commands: Sequence[str], open_ports: Sequence[PublishedPort]) -> None:
+    """Raise UsageError if a command could connect to a port that the running original publishes, and no gate can prevent it."""
+    port = next((each for each in open_ports if each.protocol == "tcp"), None)
+    program = next((program for command in commands for program in _list_connecting_programs(command)), "")
+    if port is not None and program and not _can_gate():
+        problem = f"on this machine, nothing can keep {program} from port {port.host_port}, which the original's {port.service} publishes"
+        raise UsageError(problem, "nothing was started", "stop the original, or run it in the copy: `docker compose exec -T SERVICE ...`")
+
+
+def _list_connecting_programs(command: str) -> list[str]:
+    if not command:
+        return []
+    if parse_script(command).has_error:
+        return ["your command"]
+    return [f"`{name}`" for name in list_texts(command, "command_name") if os.path.basename(name) not in OFFLINE_PROGRAMS]
 
 
 def run_user_command(command: str, env: Mapping[str, str], limit_s: float, stop: threading.Event) -> Completed:

@@ -28,7 +28,7 @@ class OriginalSurvey:
 
     namesakes  the original's containers. One file may have been started as several projects
     objects    their names, and those of their volumes and networks
-    ports      those that they publish, and then those that only the file has
+    ports      those that they publish, which are the `open_ports`, and then those that only the file has
     addresses  their IP addresses
     mounted    the paths that they mount writable
     others     all further names and ids of running containers and of projects' objects, such as an original's from another checkout
@@ -38,6 +38,7 @@ class OriginalSurvey:
     namesakes: Sequence[Namesake] = ()
     objects: Sequence[str] = ()
     ports: tuple[PublishedPort, ...] = ()
+    open_ports: Sequence[PublishedPort] = ()
     addresses: Sequence[str] = ()
     mounted: Sequence[str] = ()
     others: Sequence[str] = ()
@@ -61,10 +62,12 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
     in_use = [each for each in existing if each["State"] == "running" or _get_label(each, PROJECT)]
     others = [name for container in in_use for name in _list_identifiers(container)]
     others += [each["Name"] for each in resources if _get_label(each, PROJECT)]
+    open_ports = list(_list_open_ports(containers))
     return OriginalSurvey(
         namesakes=[_make_namesake(container, networks) for container in replicas],
         objects=objects,
-        ports=tuple(dict.fromkeys([*_list_open_ports(containers), *_list_declared_ports(model)])),
+        ports=tuple(dict.fromkeys([*open_ports, *_list_declared_ports(model)])),
+        open_ports=open_ports,
         addresses=[each["IPAddress"] for container in containers for each in _get_endpoints(container).values() if each.get("IPAddress")],
         mounted=[path for container in containers for path in _list_writable_paths(container, declared)],
         others=sorted(set(others) - set(objects)),

@@ -1,5 +1,6 @@
 """A user's command cannot reach the original's published port, even if it does not name it."""
 
+import contextlib
 import select
 import shlex
 import socket
@@ -11,7 +12,7 @@ import pytest
 from splitbrain.harness.clusters.clients.connect_gate import explain_missing_gate
 from splitbrain.harness.clusters.docker.copies.isolation import command_gate
 from splitbrain.harness.clusters.docker.copies.start.set_up_command import run_set_up
-from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
 
 
@@ -48,3 +49,24 @@ def test_other_ports_stay_open_also_for_a_process_in_the_background(copy, tmp_pa
         run_set_up(copy, f"mkfifo {signal}; (cat {signal}; {connect_to(other)}) >/dev/null 2>&1 &", 30, threading.Event())
         signal.write_text("")
         other.accept()[0].close()
+
+
+@pytest.mark.parametrize(
+    ("command", "protocol", "has_gate", "is_refused"),
+    [
+        ("make seed", "tcp", False, True),
+        ("docker compose exec -T db true && redis-cli flushall", "tcp", False, True),
+        ('docker compose exec -T db echo "$(psql -c vacuum)"', "tcp", False, True),
+        ("docker compose exec -T db 'unclosed", "tcp", False, True),
+        ("until docker compose exec -T db sh -c 'redis-cli ping'; do sleep 1; done", "tcp", False, False),
+        ("", "tcp", False, False),
+        ("make seed", "udp", False, False),
+        ("make seed", "tcp", True, False),
+    ],
+)
+@pytest.mark.promise(name="original-only-read")
+def test_without_a_gate_a_command_that_could_reach_the_original_is_refused(monkeypatch, command, protocol, has_gate, is_refused):
+    monkeypatch.setattr(command_gate, "_can_gate", lambda: has_gate)
+    command_gate.refuse_ungated_commands([command], [])  # the original is stopped
+    with pytest.raises(UsageError, match="6380") if is_refused else contextlib.nullcontext():
+        command_gate.refuse_ungated_commands([command], [PublishedPort(6380, "db", 6379, protocol)])
