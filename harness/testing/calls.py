@@ -164,7 +164,7 @@ def check(
 
 def format_compose(compose: Any) -> str:
     """Return the value of --compose for a project, a file, or a list of exactly the files to merge."""
-    if isinstance(compose, os.PathLike) and os.path.isfile(compose):  # its name may look like a project's
+    if isinstance(compose, os.PathLike):  # its name may look like a project's
         return str(Path(compose).absolute())
     if not isinstance(compose, list | tuple):
         return _format_argument(compose)

@@ -21,6 +21,7 @@ from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.preparation.project_files import settle_project_files
+from splitbrain.harness.run.preparation.project_selection import read_compose
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.testing.calls import Judged, format_compose, print_message
 
@@ -67,7 +68,8 @@ def run_scenarios(
     suite.data = [data] if isinstance(data, str) else data
     validate_suite(suite)
     settings = Settings(time_limit, trial, exhaustive)
-    plan = Plan("scenarios", compose=format_compose(compose or ""), context=context, namespace=namespace, store=os.fspath(store))
+    project = read_compose(format_compose(compose)) if compose else ""
+    plan = Plan("scenarios", compose=project, context=context, namespace=namespace, store=os.fspath(store))
     plan.profile = profile.replace(",", " ").split() if isinstance(profile, str) else list(profile)
     plan.without = without.replace(",", " ").split() if isinstance(without, str) else list(without)
     plan.set_up = set_up

@@ -42,7 +42,7 @@ def select_project(options: Mapping[str, Any], explicit: set[str], starts_target
     if not all(files):
         raise UsageError("-f is empty", way_out="give a Compose file: -f compose.yaml")
     if options.get("compose"):
-        return {**options, "compose": _read_compose(options["compose"])}, explicit
+        return {**options, "compose": read_compose(options["compose"])}, explicit
     if len(paths) == 1:
         compose = format_path(paths[0])
     elif paths or files:
@@ -55,7 +55,7 @@ def select_project(options: Mapping[str, Any], explicit: set[str], starts_target
     return {**options, "target": target, "urls": urls, "compose": compose, "file": []}, (explicit - {"file"}) | {"compose"}
 
 
-def _read_compose(value: str) -> str:
+def read_compose(value: str) -> str:
     """Return the project or the path that --compose names. Raise UsageError if it could be either: one of them gets real faults."""
     if not split_compose_files(value) and has_project(value):
         copy, running = shlex.quote(format_path(value)), shlex.quote(format_project(value))

@@ -24,7 +24,7 @@ from splitbrain.harness.run.preparation.run_commands import format_look_command,
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.results import make_error_results
-from splitbrain.harness.testing import calls
+from splitbrain.harness.testing import calls, scenarios
 
 COMMANDS = ("run", "look", "search")
 PLAIN = ["compose.yaml", "compose.override.yaml"]
@@ -110,6 +110,31 @@ def test_a_name_that_a_folder_has_too_is_refused_with_both_spellings(parse, caps
 @pytest.mark.promise(name="path-is-copy")
 def test_a_path_never_attaches(parse, command, value):
     assert parse(f"{command} --compose {value}") is None
+
+
+@pytest.mark.parametrize("value", ["db/", "./db", "../db", "d/b", "/db"])
+@pytest.mark.promise(name="path-is-copy")
+def test_a_command_without_a_copy_takes_no_path_for_a_running_project(value):
+    with pytest.raises(UsageError, match="no copy"):
+        _in_project([{"Labels": {PROJECT: "db"}}], Plan("", compose=value).attach)
+
+
+@pytest.mark.parametrize(
+    ("compose", "selected"), [(Path("db/"), ("", ["db/docker-compose.yml"])), ("project:db", ("db", [])), ("db", None)]
+)
+@pytest.mark.promise(name="path-is-copy")
+def test_scenarios_in_python_read_a_project_as_the_command_does(monkeypatch, compose, selected):
+    seen = []
+
+    def refuse(suite, plan, *_, **__):
+        seen.append((plan.compose, list_files(plan)))
+        raise UsageError("no consent")
+
+    monkeypatch.setattr(scenarios, "validate_suite", lambda suite: None)
+    monkeypatch.setattr(scenarios, "confirm_running_application", refuse)
+    with pytest.raises(UsageError):
+        scenarios.run_scenarios(compose=compose)
+    assert seen == ([selected] if selected else [])
 
 
 def test_a_stored_run_on_a_project_with_a_slash_stays_attached():

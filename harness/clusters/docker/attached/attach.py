@@ -156,10 +156,10 @@ def _file_error(file: str) -> UsageError:
 
 def _in_project(all_containers: Containers, attach: Attach) -> Containers:
     projects = sorted({_labels(each)[PROJECT] for each in all_containers if PROJECT in _labels(each)})
+    if attach.compose not in projects and split_compose_files(attach.compose):  # without its slashes, a path may be a project's name
+        raise _file_error(attach.compose)
     project = resolve_project(attach.compose, projects)
     members = [each for each in all_containers if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
-    if not members and split_compose_files(attach.compose):
-        raise _file_error(attach.compose)
     if not members:
         hint = _suggest_project(attach.compose, all_containers)
         raise UsageError(f"no container belongs to the compose project {attach.compose!r}", "nothing was touched", hint)
