@@ -53,6 +53,7 @@ from splitbrain.harness.run.planning.tracing import check_traced_start
 from splitbrain.harness.run.preflight.chores import record_chores
 from splitbrain.harness.run.preflight.entry_check import open_entry_routes
 from splitbrain.harness.run.preflight.promised import update_promise
+from splitbrain.harness.run.preflight.proxy_probe import ProxyProbe
 from splitbrain.harness.run.preflight.risks import record_risks
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.late_survey import decide_again
@@ -290,6 +291,7 @@ class _Orchestrator:
         inputs = LoadInputs(
             self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, self._await_recovery, routes, application
         )
+        inputs = inputs._replace(proxies=await self._open_proxy_probe(serving))
         parts = assemble_load(inputs)
         clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
@@ -299,6 +301,15 @@ class _Orchestrator:
             clock_task.cancel()
         if not self.interrupted:
             await self._record_metrics()
+
+    async def _open_proxy_probe(self, serving: Sequence[str]) -> ProxyProbe | None:
+        """Return a probe that has seen all proxies serve, if the row's failure names one."""
+        proxies = self.plan.admission.proxies
+        if not self.plan.failure or not any(self.setup.design_failure().names(proxy.name) for proxy in proxies):
+            return None
+        probe = ProxyProbe(self.running, serving, proxies)
+        await self._run_with_deadline(UP_LIMIT_S + float(self.target.opt["ready_timeout"]), probe.learn(), "the proxies did not answer")
+        return probe
 
     def _announce_unused_nodes(self, proxies: Collection[str] = ()) -> None:
         """Say which nodes get no load, and which faults they get. `proxies` are those that carry the load."""

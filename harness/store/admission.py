@@ -8,6 +8,7 @@ from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.decisions.node_roles import Topology
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.core.records.coordination import Coordination
+from splitbrain.harness.core.records.fronts import ProxyContainer
 
 
 class Admission(msgspec.Struct, frozen=True):
@@ -31,6 +32,7 @@ class Admission(msgspec.Struct, frozen=True):
     controller          the container of `Survey.controller`
     addressing          whether the primary of a copy can get another address
     coordination        that of the survey, with the names of containers
+    proxies             the containers of a copy through which a trial has reached the system
     untraced            how a start under the tracer has failed, so that this run does without it
     has_chores          the servers are to do their background work once, before the load
     """
@@ -55,3 +57,4 @@ class Admission(msgspec.Struct, frozen=True):
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
     has_chores: bool = False
+    proxies: tuple[ProxyContainer, ...] = ()

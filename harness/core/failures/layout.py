@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.core.records.coordination import Coordination
+from splitbrain.harness.core.records.fronts import ProxyContainer
 
 
 class Layout(NamedTuple):
@@ -23,6 +24,7 @@ class Layout(NamedTuple):
     may_wait_long  nobody depends on the system, so its primary may stay away for as long as its manager's timers need
     max_outage_s  the user's limit on downtime, or 0
     is_unreplicated  only the primary holds the run's data, however many nodes there are
+    proxies     on a copy: the containers through which a trial has reached the system, the outer ones first
     """
 
     data_nodes: int
@@ -39,6 +41,7 @@ class Layout(NamedTuple):
     may_wait_long: bool = False
     max_outage_s: float = 0.0
     is_unreplicated: bool = False
+    proxies: tuple[ProxyContainer, ...] = ()
 
     @property
     def has_replicas(self) -> bool:

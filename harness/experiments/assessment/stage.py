@@ -40,7 +40,8 @@ class Stage:
 
     def _adopt_project(self, facts: Facts) -> None:
         """Take the facts of a project's first copy. The assessment records the members that this one lacks."""
-        self.request = replace(self.request, known_absent=frozenset(member.name for member in facts.absent_members))
+        absent = frozenset(member.name for member in facts.absent_members)
+        self.request = replace(self.request, known_absent=absent, known_fronts=facts.fronts)
         self._facts = facts
         self.services = {service.name: service for service in list_services(self.request, facts)}
 
@@ -70,7 +71,7 @@ class Stage:
     def apply_change(self) -> None:
         """From now on, use copies that start with the override of --apply. Raise SplitbrainError if the first does not start."""
         self._discard_copy()
-        self.request = replace(self.request, plan=self.request.plan.after_change(), known_absent=frozenset())
+        self.request = replace(self.request, plan=self.request.plan.after_change(), known_absent=frozenset(), known_fronts=None)
         self._adopt_project(self._resources.enter_context(open_system(self.request)))
 
     def _discard_copy(self) -> None:

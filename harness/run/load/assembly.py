@@ -25,6 +25,7 @@ from splitbrain.harness.run.load.recovery import Recovery
 from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s, is_row_on_whole_system
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.preflight.proxy_probe import ProxyProbe
 from splitbrain.harness.run.progress.early_end import EarlyEnd
 from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.run.recovery.changed_system import ChangedSystem
@@ -46,6 +47,7 @@ class LoadInputs(NamedTuple):
     await_nodes  waits for the nodes after the heal, and returns those that do not serve again
     routes       if the load goes through an entry point
     application  if the load goes to an application, and the faults to its database
+    proxies      if the row's failure names a proxy
     """
 
     setup: Setup
@@ -58,6 +60,7 @@ class LoadInputs(NamedTuple):
     await_nodes: Recover
     routes: ClientRoutes | None = None
     application: Application | None = None
+    proxies: ProxyProbe | None = None
 
 
 class LoadParts(NamedTuple):
@@ -86,7 +89,7 @@ class LoadParts(NamedTuple):
 
 def assemble_load(inputs: LoadInputs) -> LoadParts:
     """Return the parts, which already listen to the events. Nothing is started yet."""
-    setup, running, workload, events, view, folder, interrupted, await_nodes, routes, application = inputs
+    setup, running, workload, events, view, folder, interrupted, await_nodes, routes, application, _ = inputs
     plan, read_only = setup.plan, workload.read_only
     loaded = running if application is None else application.running  # where the load goes
     sparse_prefix = workload.sparse_prefix if isinstance(workload, Workload) else ""

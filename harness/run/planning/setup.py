@@ -160,6 +160,7 @@ class Setup(NamedTuple):
             has_restart_policy=admission.has_restart_policy,
             coordination=admission.coordination,
             is_unreplicated=admission.replicas == 1,
+            proxies=admission.proxies,
             may_wait_long=not self.plan.is_borrowed,
             max_outage_s=parse_max_outage(self.plan.max_outage, self.failover_s) or 0.0,
         )

@@ -59,7 +59,7 @@ async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[st
     emit(Via(list(entry.nodes), entry.port, entry.name, list(entry.proxies)))
     say(_describe_route(entry))
     if isinstance(target, AdaptsToEntryPoint):
-        changes = {await target.adapt_to_entry_point(_allow_time(routes.make_access(node))) for node in entry.nodes}
+        changes = {await target.adapt_to_entry_point(allow_time(routes.make_access(node))) for node in entry.nodes}
         for change in sorted(filter(None, changes)):
             emit(Warned(f"{entry.label} {change}"))
             setup = setup.revise(promised=get_promised_model(target, setup.workload, setup.options))
@@ -74,13 +74,13 @@ def _describe_route(entry: EntryPoint) -> str:
 
 
 class EntryCheck:
-    """The check of one entry point."""
+    """The check of one entry point. The names of its markers begin with `prefix`, by default the run's."""
 
-    def __init__(self, target: Target, kind: MarkerKind, routes: EntryRoutes) -> None:
+    def __init__(self, target: Target, kind: MarkerKind, routes: EntryRoutes, prefix: str = "") -> None:
         self._target, self._kind, self._entry = target, kind, routes.entry
-        self._servers = [_allow_time(routes.make_access(node)) for node in routes.serving]
-        self._entries = [_allow_time(routes.make_access(node)) for node in routes.entry.nodes]
-        self._prefix = data_prefix(self._servers[0].site.run_id)
+        self._servers = [allow_time(routes.make_access(node)) for node in routes.serving]
+        self._entries = [allow_time(routes.make_access(node)) for node in routes.entry.nodes]
+        self._prefix = prefix or data_prefix(self._servers[0].site.run_id)
         ready_s = float(target.opt["ready_timeout"])
         is_starting = clock.time() - routes.entry.started < STARTUP_AGE_S
         self._patience_s = ready_s if is_starting else min(ready_s, scale_limit(PATIENCE_S))
@@ -120,7 +120,7 @@ class EntryCheck:
             if problem:
                 await asyncio.sleep(self._patience_s / MAX_SERIES)
             for _ in range(reads):
-                if problem := await _attempt(marker.find, access):
+                if problem := await attempt(marker.find, access):
                     break
             if not problem:
                 break
@@ -150,7 +150,7 @@ class EntryCheck:
         deadline, problem = clock.monotonic() + self._patience_s, ""
         while True:
             for access in accesses:
-                if not (problem := await _attempt(request, access)):
+                if not (problem := await attempt(request, access)):
                     return ""
             if clock.monotonic() > deadline:
                 return problem
@@ -165,24 +165,25 @@ class EntryCheck:
         return False
 
 
-async def _attempt(request: Request, access: Access) -> str:
+async def attempt(request: Request, access: Access) -> str:
     """Return "" if the request succeeds, or else the problem."""
     try:
         await request(access)
     except Exception as error:  # the target's code may fail in any way
-        return _describe_error(error) or name_error(error)
+        return describe_error(error)
     return ""
 
 
-def _allow_time(access: Access) -> Access:
+def allow_time(access: Access) -> Access:
     """Return the access with a timeout in which a first request can succeed, however short --op-timeout is."""
     return access._replace(timeout_s=max(access.timeout_s, scale_limit(REQUEST_TIMEOUT_S)))
 
 
-def _describe_error(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
+    """Return why a request has failed, in one line."""
     if isinstance(error, TimeoutError):
         return "no answer"
     if isinstance(error, Definite | Indefinite):
         text = " ".join(str(error).removeprefix("not sent: ").split())
-        return text.partition(" LINE 1: ")[0]  # PostgreSQL goes on to quote the statement
-    return explain_error(error)
+        return text.partition(" LINE 1: ")[0] or name_error(error)  # PostgreSQL goes on to quote the statement
+    return explain_error(error) or name_error(error)

@@ -23,6 +23,7 @@ from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.options import leave_open
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
+from splitbrain.harness.run.preparation.fronts import locate_proxies
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
 from splitbrain.harness.run.preparation.selection import UNTOUCHED, select_system
@@ -198,6 +199,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         without_replica=system.without_replica,
         controller=system.controller,
         coordination=system.coordination,
+        proxies=locate_proxies(facts.get_front(system), facts.project),
         roles=tuple(row.role for row in system.list_data_nodes()),
     )
 

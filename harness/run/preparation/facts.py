@@ -17,6 +17,7 @@ from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.nemesis.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.records.fronts import Front, Fronts
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.options import ALL_FOLLOWING
 from splitbrain.harness.core.settings.registry import find
@@ -24,10 +25,11 @@ from splitbrain.harness.run.preparation.absent_members import list_absent_member
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
 from splitbrain.harness.run.preparation.evidence import Trial, announce_evidence, chooses_faults, gather_evidence
+from splitbrain.harness.run.preparation.fronts import identify_system, try_fronts
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.startup import await_startup
-from splitbrain.harness.run.preparation.survey import ProjectReport, inspect_hosts, inspect_project
+from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport, inspect_hosts, inspect_project
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import request_database
 
@@ -48,6 +50,7 @@ class Facts(msgspec.Struct, frozen=True):
     is_final   the run's own process has made the survey, so there will be no other
     evidence   whether a borrowed project returns whole from a fault
     absent_members  those that its systems lack, and that the user has not left out
+    fronts     on the copy of an assessment: what a trial has shown about the proxies of each system
     """
 
     located: Plan
@@ -57,6 +60,11 @@ class Facts(msgspec.Struct, frozen=True):
     is_final: bool = False
     evidence: RestartEvidence = RestartEvidence()
     absent_members: list[UntestedService] = []
+    fronts: Fronts = {}
+
+    def get_front(self, system: SystemReport | None) -> Front:
+        """Return the front of a system, which is empty if none was tried."""
+        return self.fronts.get(identify_system(system), Front()) if system is not None else Front()
 
 
 @contextlib.contextmanager
@@ -83,6 +91,8 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
         facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project), absent_members=absent)
         if inspect is None and request.has_containers and plan.is_borrowed:
             facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts))
+        if inspect is None and database is None:
+            facts = msgspec.structs.replace(facts, fronts=_find_fronts(request, facts))
         yield facts
 
 
@@ -97,6 +107,14 @@ def _expect_absences(request: Request, plan: Plan) -> Plan:
         return plan
     stalled = dict.fromkeys(request.known_absent, "was absent from an earlier copy") | plan.copy.stalled
     return msgspec.structs.replace(plan, copy=msgspec.structs.replace(plan.copy, stalled=stalled))
+
+
+def _find_fronts(request: Request, facts: Facts) -> Fronts:
+    if request.known_fronts is not None:
+        return request.known_fronts
+    plan = facts.located
+    is_docker_copy = plan.copy is not None and not plan.copy.host
+    return try_fronts(_plan_survey(request, plan), facts.project) if is_docker_copy and request.may_play_rows else {}
 
 
 def _gather_evidence(request: Request, facts: Facts) -> RestartEvidence:

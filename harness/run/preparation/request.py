@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.harness.core.records.fronts import Fronts
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.store.plan import Plan
 
 
@@ -20,6 +22,7 @@ class Request(msgspec.Struct, frozen=True):
     is_assessment  it is for the runs on one service of an assessment
     jobs           how many rows of an assessment to play at once; None lets the load decide
     known_absent   the members whose absence an assessment has recorded; its further copies do not wait for them
+    known_fronts   what an assessment's first copy has shown about the proxies, so that its further copies need no trial
     """
 
     plan: Plan
@@ -32,6 +35,7 @@ class Request(msgspec.Struct, frozen=True):
     jobs: int | None = None
     accepts_real_effects: bool = False
     known_absent: frozenset[str] = frozenset()
+    known_fronts: Fronts | None = None
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""
@@ -45,6 +49,11 @@ class Request(msgspec.Struct, frozen=True):
     def has_containers(self) -> bool:
         """Whether the system runs in containers or pods, which can be surveyed."""
         return bool(self.plan.attach) and not self.plan.urls
+
+    @property
+    def may_play_rows(self) -> bool:
+        """Whether it may be for an assessment, or repeats one of its rows."""
+        return defaults.ASSESS in self.plan.nemesis or self.implies_assessment or bool(self.plan.failure)
 
     @property
     def implies_assessment(self) -> bool:
