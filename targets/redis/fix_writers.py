@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import shlex
 from collections.abc import Iterator, Sequence
 
@@ -14,6 +15,7 @@ from splitbrain.harness.run.overrides.writers import FixWriter
 from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER, RedisServer
 
 DEFAULT_PORT = 6379
+DEFAULT_LOG_FOLDER = "appendonlydir"
 LOGINS_CONFIRMED = "LOGINS_ARE_IN_FILES"
 ROLES_CONFIRMED = "ROLES_OUTLAST_A_RESTART"
 
@@ -21,18 +23,19 @@ ROLES_CONFIRMED = "ROLES_OUTLAST_A_RESTART"
 # the override. It counts from when it was begun, since writes go on meanwhile. A mere restart of the container compares no clocks.
 ADOPT_SNAPSHOT = r"""# Makes the snapshot the append-only file, if there is none yet or only an older one.
 [ ! -e /tmp/.snapshot-was-checked ] || exit 0
-if cd {folder} 2>/dev/null && [ -s dump.rdb ]; then
-  if [ -e appendonly.aof ] || [ -e appendonlydir ]; then
-    written=$(stat -c %Y appendonly.aof appendonlydir/* 2>/dev/null | sort -n | tail -n 1)
-    begun=$({product}-check-rdb dump.rdb | sed -n "s/.*FIELD ctime = '\([0-9]*\)'/\1/p")
-    if [ -n "$written" ] && [ "${{begun:-0}}" -gt "$written" ] && [ "$(stat -c %Y dump.rdb)" -gt "$written" ]; then
-      rm -rf older-aof; mkdir older-aof; chown "$(stat -c %u:%g dump.rdb)" older-aof 2>/dev/null || true
-      [ ! -e appendonlydir/appendonly.aof.manifest ] || mv appendonlydir older-aof
-      [ ! -e appendonly.aof ] || mv appendonly.aof older-aof
+snapshot={snapshot} log={log} logs={logs}
+if cd {folder} 2>/dev/null && [ -s "$snapshot" ]; then
+  if [ -e "$log" ] || [ -e "$logs" ]; then
+    written=$(stat -c %Y "$log" "$logs"/* 2>/dev/null | sort -n | tail -n 1)
+    begun=$({product}-check-rdb "$snapshot" | sed -n "s/.*FIELD ctime = '\([0-9]*\)'/\1/p")
+    if [ -n "$written" ] && [ "${{begun:-0}}" -gt "$written" ] && [ "$(stat -c %Y "$snapshot")" -gt "$written" ]; then
+      rm -rf older-aof; mkdir older-aof; chown "$(stat -c %u:%g "$snapshot")" older-aof 2>/dev/null || true
+      [ ! -e "$logs/$log.manifest" ] || mv "$logs" older-aof
+      [ ! -e "$log" ] || mv "$log" older-aof
     fi
   fi
-  if [ ! -e appendonly.aof ] && [ ! -e appendonlydir ] && ! ln dump.rdb appendonly.aof 2>/dev/null; then
-    cp -p dump.rdb appendonly.tmp; sync; mv appendonly.tmp appendonly.aof
+  if [ ! -e "$log" ] && [ ! -e "$logs" ] && ! ln "$snapshot" "$log" 2>/dev/null; then
+    cp -p "$snapshot" "$log.tmp"; sync; mv "$log.tmp" "$log"
   fi
 fi
 touch /tmp/.snapshot-was-checked 2>/dev/null || true
@@ -102,10 +105,10 @@ class RedisWriter(FixWriter):
     servers = ("redis-server", "valkey-server")
     storing_setting = "appendonly=yes"
 
-    def adopt_data(self, service: Service, folders: Sequence[str]) -> None:
+    def adopt_data(self, service: Service, folders: Sequence[str], files: Sequence[str]) -> None:
         """Let a server that gets an append-only file start with its snapshot, whenever that has the later data."""
-        folder = min(folders, key=len, default=".").removesuffix("/appendonlydir")
-        add_prelude(service, ADOPT_SNAPSHOT.format(folder=shlex.quote(folder), product=_name_product(service.launch)))
+        names = {key: shlex.quote(name) for key, name in _name_files(folders, files).items()}
+        add_prelude(service, ADOPT_SNAPSHOT.format(**names, product=_name_product(service.launch)))
 
     def list_checks(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:
         """Yield the steps that fail if a new container would lack a login of the running server, or could copy older data."""
@@ -120,6 +123,16 @@ class RedisWriter(FixWriter):
 
 
 FIX_WRITERS = (RedisWriter(),)
+
+
+def _name_files(folders: Sequence[str], files: Sequence[str]) -> dict[str, str]:
+    """Return the names for ADOPT_SNAPSHOT. `files` begins with the snapshot and the append-only file, if the server has told them."""
+    if len(files) < 2:
+        folder = min(folders, key=len, default=".").removesuffix(f"/{DEFAULT_LOG_FOLDER}")
+        return {"folder": folder, "snapshot": "dump.rdb", "log": "appendonly.aof", "logs": DEFAULT_LOG_FOLDER}
+    folder, snapshot = posixpath.split(files[0])
+    logs, log = posixpath.split(posixpath.relpath(files[1], folder))
+    return {"folder": folder, "snapshot": snapshot, "log": log, "logs": logs or DEFAULT_LOG_FOLDER}
 
 
 def _run_script(launch: ServiceLaunch, index: int, says: str, script: str, *variables: str) -> Step:

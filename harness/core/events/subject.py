@@ -58,6 +58,7 @@ class Subject(Event, frozen=True, tag="subject"):
 
     with_data           its services that have data; None if that is not recorded
     data_folders        service -> the folders that its server names
+    data_files          service -> the files in those, in the order of its target's `Survey.data_paths`
     named_by_host       the services whose data depends on a generated host name
     host_named_folders  service -> the folder that has that name
     cache               the setting by which it stores nothing, or evicts any key
@@ -66,6 +67,7 @@ class Subject(Event, frozen=True, tag="subject"):
     says: str = ""
     with_data: list[str] | None = None
     data_folders: dict[str, list[str]] = {}
+    data_files: dict[str, list[str]] = {}
     named_by_host: list[str] = []
     host_named_folders: dict[str, str] = {}
     shared_data: list[SharedData] = []

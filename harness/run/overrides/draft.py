@@ -159,7 +159,7 @@ def _edit_services(project: Project, storage: Storage, edits: Sequence[Edit]) ->
                 _configure(service, program, list(dict.fromkeys(assignments)), taken_volumes)
             for program, assignments in settings.items():
                 if _starts_storing(program, assignments):
-                    find_writer(program).adopt_data(service, storage.list_folders(name))
+                    find_writer(program).adopt_data(service, storage.list_folders(name), storage.data_files.get(name, ()))
     return services
 
 

@@ -57,6 +57,7 @@ class Storage:
         self.named_by_host: set[str] = set()
         self.subjects: list[Subject] = []
         self.launches: dict[str, ServiceLaunch] = {}
+        self.data_files: dict[str, list[str]] = {}
         self._added: dict[str, Mapping[str, Sequence[str]]] = {}  # the volumes that only the copy has, with the folders guessed for them
         self._observed: dict[str, set[str]] = {}
         self._without_data: set[str] = set()
@@ -72,6 +73,7 @@ class Storage:
             self._added |= copy.added_volumes
         subject = events.last(Subject) or Subject()
         self.subjects.append(subject)
+        self.data_files |= subject.data_files
         self.named_by_host.update(subject.named_by_host)
         for service, folders in subject.data_folders.items():
             if service not in (subject.with_data or ()):

@@ -43,8 +43,8 @@ class FixWriter:
             raise Unwritable(f"no installed target can change the settings of {service.name}")
         set_by_flags(service, self.flags, settings)
 
-    def adopt_data(self, service: Service, folders: Sequence[str]) -> None:
-        """Let a service that gets `storing_setting` start with the data that it has in these folders."""
+    def adopt_data(self, service: Service, folders: Sequence[str], files: Sequence[str]) -> None:
+        """Let a service that gets `storing_setting` start with the data that it has in these folders. `files` may be unknown."""
 
     def list_checks(self, launch: ServiceLaunch, containers: int) -> Iterable[Step]:
         """Return the steps that fail if it is unsafe to replace the containers of a service."""

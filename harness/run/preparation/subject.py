@@ -26,6 +26,7 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
         says=says,
         with_data=with_data,
         data_folders=_list_data_folders(system),
+        data_files={row.service: list(row.data_paths) for row in system.nodes if row.data_paths},
         named_by_host=named_by_host,
         host_named_folders={row.service: row.host_named_folder for row in system.nodes if row.host_named_folder},
         shared_data=system.shared_data,

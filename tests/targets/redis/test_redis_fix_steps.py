@@ -157,6 +157,18 @@ def test_what_was_written_without_the_override_counts_when_it_returns(start, fil
     assert Path("older-aof", file).read_text() == "older"
 
 
+@pytest.mark.promise(name="plain-up")
+def test_the_servers_own_names_for_its_files_count(start):
+    files = [f"{Path.cwd()}/my carts.rdb", f"{Path.cwd()}/logs/carts.aof"]
+    write(make_part(NO_APPEND_ONLY_FILE.change, folder="named", events=[{"event": "subject", "data_files": {"db": files}}]))
+    write_file("my carts.rdb", "later", 300)
+    write_file("logs/carts.aof.manifest", "older", 100)
+    service = read_changed("named")
+    service["environment"] = {name: text.replace(str(Path.cwd()), ".") for name, text in service["environment"].items()}
+    assert run_preludes(service, Path.cwd()) == 0
+    assert Path("carts.aof").read_text() == "later" and not Path("logs").exists()
+
+
 @pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonlydir/own.manifest", 100)])
 def test_a_snapshot_never_replaces_a_file_that_may_have_later_writes(start, file, time):
     write_file(file, "later", time)
