@@ -18,6 +18,7 @@ from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.chores import list_chores
 from splitbrain.harness.check.remedies.fixes import list_open_risks
+from splitbrain.harness.check.repeated_errors import explain_repeating_error
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
 from splitbrain.harness.check.row_verdict import ACCEPT, CACHE, JudgedRow, Try, judge_row
 from splitbrain.harness.core.decisions.overload import describe_overload
@@ -89,6 +90,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
         if judged.row.findings or judged.row.lost or judged.row.valid is not True:
             assessed.first_tries.append(judged.row)
     assessed.chores = list_chores(folder, record, parts)
+    assessed.errors = [explain_repeating_error(error) for error in record.errors]
     played = Played(record, rows, assessed.not_played, assessed.chores)
     rulings += apply_rules(ASSESSMENT_RULES, played)
 

@@ -5,11 +5,13 @@ A failure is a finding only if the log blames the server's own files, and the co
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.timeline.log_evidence import quote_text
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.projects import CopyAttached
@@ -26,7 +28,9 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.logs import ServiceLines
 
 LOG_DELAY_NS = 1_000_000_000  # a line reaches the controller after the server's answer
-MAX_QUOTE_CHARS = 200
+NETWORK_FAILURE = re.compile(
+    r"(?:not|unable to|failed to) (?:connect|resolve)|name resolution|name or service|no such host|unreachable|timed out", re.IGNORECASE
+)
 
 
 def list_chores(folder: Path, record: AssessmentRecord, checked: Iterable[str]) -> list[AssessedChore]:
@@ -72,12 +76,14 @@ def _assess(chore: Chore, tried: ChoreTried, lines: list[str], service: str, eve
     cause = next(filter(chore.local_cause.search, lines), "")
     if not cause:
         error = next(filter(chore.error_line.search, lines), "")
-        quote = f"; {owner} logged: {error[:MAX_QUOTE_CHARS]}" if error else ", and the log does not say why"
-        return replace(assessed, says=f"that failed, perhaps only because the copy is isolated{quote}")
+        quote = f"; {owner} logged: {quote_text(error)}" if error else ", and the log does not say why"
+        return replace(assessed, says=f"that failed, but nothing shows that the original would fail too{quote}")
     copy = events.first(CopyAttached)
     difference = copy.differences.get(owner, "") if copy is not None else "the run was on no copy"
+    if any(map(NETWORK_FAILURE.search, lines)):  # the local error may follow from that
+        difference = difference or "it also logged a network error, and the copy is isolated"
     says = f"it was asked to do that once while healthy, and failed; {chore.consequence}"
     if difference:
         says += f". Look whether the original fails too: {difference}"
-    fix = Fix(f"{owner} logged: {cause[:MAX_QUOTE_CHARS]}", chore.action, cost=chore.cost)
+    fix = Fix(f"{owner} logged: {quote_text(cause)}", chore.action, cost=chore.cost)
     return replace(assessed, says=says, fix=fix, is_finding=not difference)

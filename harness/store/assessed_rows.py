@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.subject import UntestedService
+from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.assessment import AssessedService, Part
@@ -121,6 +122,7 @@ class Assessed(msgspec.Struct):
     untested    the project's other data services
     first_tries  the earlier runs of rows that were played again, if they saw something that load does not explain
     chores      the servers' background work that was not seen to succeed
+    errors      those that any service of the healthy copy kept logging; they are warnings
     """
 
     services: list[AssessedService]
@@ -132,3 +134,4 @@ class Assessed(msgspec.Struct):
     untested: list[UntestedService] = []
     first_tries: list[AssessedRow] = []
     chores: list[AssessedChore] = []
+    errors: list[RepeatingError] = []

@@ -16,6 +16,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.subject import UntestedService
+from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.verdicts.fixes import Override
 from splitbrain.harness.store.files import is_regular_file, list_regular_files, read_regular_file, replace_file
 
@@ -90,6 +91,7 @@ class AssessmentRecord(msgspec.Struct):
     finished  false while the command runs, and if it was killed
     leading   once it is finished: the part whose files are also at the top of the folder
     first_tries  the runs of rows that were played again; what they have seen counts too
+    errors    those that the healthy copy kept logging
     """
 
     services: list[AssessedService]
@@ -104,6 +106,7 @@ class AssessmentRecord(msgspec.Struct):
     untested: list[UntestedService] = []
     nemesis: list[str] = []
     first_tries: list[Part] = []
+    errors: list[RepeatingError] = []
 
     def is_cache(self, name: str) -> bool:
         """Return whether this service may lose writes."""

@@ -26,8 +26,9 @@ from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
-from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, start, tables, topology
+from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -126,6 +127,11 @@ class Mariadb(SqlDatabase):
     def read_url(cls, url: Url, options: Mapping[str, Any]) -> Sequence[Server]:
         """Return the URL's servers, with their login and TLS settings."""
         return read_mysql_url(url)
+
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        """Return the risks of a binary log that nothing purges, and of the container's memory limit."""
+        own = await standing_risks.read_standing_risks(access) if self.serves(access.node) else []
+        return [*own, *await super().read_standing_risks(access)]
 
     def list_writes(self, prefix: str) -> Sequence[str]:
         """Describe the run's database or tables."""

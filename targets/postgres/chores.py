@@ -23,7 +23,7 @@ ARCHIVE = Chore(
     # The command's own output has none of the server's levels.
     error_line=re.compile(r"^(?!.*\b(?:LOG|DETAIL|HINT|WARNING|ERROR|FATAL|STATEMENT|CONTEXT): )\S"),
     local_cause=re.compile(
-        r"^\S*(?:cp|mv|mkdir|sh): .*(?:cannot|can't) "
+        r"^(?:\S*/)?(?:cp|mv|mkdir|sh): .*(?:cannot|can't) "  # not scp or ssh
         r"(?:stat .*: Permission denied|create .*: (?:Permission denied|No such file or directory|Directory nonexistent))$"
     ),
     action="Create the archive's folder, and make the server's user its owner, in the image or in a service that runs first",
@@ -32,7 +32,9 @@ ARCHIVE = Chore(
 CHORES = (ARCHIVE,)
 ARCHIVE_WAIT_S, POLL_S = 3.0, 0.05
 MIN_FAILURES = 2  # the archiver tries three times, a second apart
-IS_ARCHIVING_SQL = "select current_setting('archive_mode') <> 'off' and not pg_is_in_recovery()"
+# A server that has nothing to archive with gets a standing risk instead.
+IS_ARCHIVING_SQL = """select current_setting('archive_mode') <> 'off' and not pg_is_in_recovery()
+and concat(current_setting('archive_command'), current_setting('archive_library', true)) <> ''"""
 ARCHIVER_SQL = """select last_archived_wal collate "C" >= %s, failed_count from pg_stat_archiver"""
 
 

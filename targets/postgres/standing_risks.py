@@ -1,4 +1,4 @@
-"""The set-ups with which PostgreSQL fails in ways that no run provokes: a slot that holds WAL for ever, and a server as PID 1.
+"""The set-ups with which PostgreSQL fails in ways that no run provokes: WAL that is held for ever, and a server as PID 1.
 
 https://www.postgresql.org/docs/current/warm-standby.html#STREAMING-REPLICATION-SLOTS
 https://github.com/docker-library/postgres/issues/1349
@@ -28,6 +28,14 @@ ORPHANED_CHECK = Risk(
     "Set init: true for the service",
     cost="the container is recreated once",
 )
+NO_ARCHIVER = Risk(
+    (),
+    "archive_mode is on, but no archive_command is set, so the server keeps all WAL until the disk is full",
+    "Set archive_command, or turn archive_mode off",
+    cost="a change of archive_mode needs a restart",
+)
+NO_ARCHIVER_SQL = """select current_setting('archive_mode') <> 'off' and current_setting('archive_command') = ''
+and coalesce(current_setting('archive_library', true), '') = ''"""
 IDLE_SLOTS_SQL = """select slot_name, slot_type from pg_replication_slots
 where not active and restart_lsn is not null and not pg_is_in_recovery() order by 1"""
 # These exist from PostgreSQL 13 and 18.
@@ -48,15 +56,20 @@ def read_orphan_setting(container: Container, programs: Sequence[str]) -> dict[s
 
 
 async def read_standing_risks(access: Access) -> list[Risk]:
-    """Return the standing risks of a node's container and of its slots."""
+    """Return the standing risks of a node's container, of its archive and of its slots."""
     instance = access.node.instance
     if instance is None:  # the run has set the server up itself
         return []
     risks = [ORPHANED_CHECK] if ADOPTS_ORPHANS in instance.settings else []
     try:
-        return risks + await _read_slot_risks(access, has_manager=bool(instance.role))
+        return risks + await _read_slot_risks(access, has_manager=bool(instance.role)) + await _read_archive_risks(access)
     except REQUEST_ERRORS:  # a monitor or a witness does not know the run's user
         return risks
+
+
+async def _read_archive_risks(access: Access) -> list[Risk]:
+    async with topology.connect(access) as connection:
+        return [NO_ARCHIVER] if await connection.ask(NO_ARCHIVER_SQL) == [(True,)] else []
 
 
 async def _read_slot_risks(access: Access, has_manager: bool) -> list[Risk]:

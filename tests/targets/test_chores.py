@@ -8,20 +8,22 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.core.decisions.target_loading import load_target_class
-from splitbrain.harness.core.events.subject import ChoreTried
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.subject import ChoreTried, Subject
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.records.shared_data import SharedData
 from splitbrain.harness.run.preflight.chores import record_chores
 from splitbrain.targets.postgres import chores as postgres_chores
 from tests.targets.accesses import make_accesses
 
 
-def list_states(name, is_copy=True):
+def list_states(name, is_copy=True, shared_data=()):
     target_class = load_target_class(name)
     target = target_class({key: option.default for key, option in get_declared_options(target_class).items()})
     site = make_accesses(sb.Instance(name), **target.opt)[0].site
     site.is_copy, site.nodes = is_copy, site.nodes[:1]
-    events = []
-    asyncio.run(record_chores(target, site, SimpleNamespace(now=lambda: 0, emit=events.append)))
+    events, log = [], Events([Subject(shared_data=list(shared_data))])
+    asyncio.run(record_chores(target, site, SimpleNamespace(now=lambda: 0, emit=events.append, log=log)))
     return [event.outcome.state if isinstance(event, ChoreTried) else event.tag for event in events]
 
 
@@ -56,6 +58,11 @@ def imitate_redis(monkeypatch, save="60 1", error=None, **info):
 def test_a_snapshot(monkeypatch, server, states, saves):
     commands = imitate_redis(monkeypatch, **server)
     assert (list_states("redis"), "SAVE" in commands) == (states, saves)
+
+
+def test_servers_that_share_their_files_are_not_asked(monkeypatch):
+    commands = imitate_redis(monkeypatch)
+    assert (list_states("redis", shared_data=[SharedData({"first": "/data", "second": "/data"})]), commands) == ([], [])
 
 
 def test_a_running_project_is_not_asked(monkeypatch):

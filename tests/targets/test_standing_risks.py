@@ -132,8 +132,10 @@ def test_an_etcd_that_never_compacts(monkeypatch, flags, facts, compacted, is_ri
     assert ["--auto-compaction-retention" in risk.action for risk in risks] == ([True] if is_risk else [])
 
 
-def imitate_postgres(monkeypatch, slots=(), limits=("-1", None)):
+def imitate_postgres(monkeypatch, slots=(), limits=("-1", None), lacks_archiver=False):
     async def ask(statement):
+        if "archive_command" in statement:
+            return [(lacks_archiver,)]
         return list(slots) if "pg_replication_slots" in statement else [limits]
 
     monkeypatch.setattr("splitbrain.targets.postgres.topology.connect", lambda access: contextlib.nullcontext(SimpleNamespace(ask=ask)))
@@ -170,6 +172,28 @@ def test_a_postgres_that_adopts_its_health_check(monkeypatch, first, check, is_r
     imitate_postgres(monkeypatch)
     instance = detect("postgres", processes=(("postgres",),), first_process=(first,), health_command=check)
     assert ["init: true" in risk.action for risk in read_risks("postgres", instance)] == ([True] if is_risk else [])
+
+
+def test_an_archive_without_a_command(monkeypatch):
+    imitate_postgres(monkeypatch, lacks_archiver=True)
+    assert ["archive_command" in risk.action for risk in read_risks("postgres", sb.Instance("PostgreSQL"))] == [True]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_risk"),
+    [
+        ({"log_bin": "ON", "expire_logs_days": "0.000000", "binlog_expire_logs_seconds": "0"}, True),
+        ({"log_bin": "ON", "expire_logs_days": "0", "binlog_expire_logs_seconds": "2592000"}, False),
+        ({"log_bin": "ON", "expire_logs_days": "0.000000", "max_binlog_total_size": "1073741824"}, False),
+        ({"log_bin": "OFF", "expire_logs_days": "0"}, False),
+    ],
+)
+def test_a_binary_log_that_nothing_purges(monkeypatch, settings, is_risk):
+    async def ask(*_):
+        return list(settings.items())
+
+    monkeypatch.setattr("splitbrain.targets.mariadb.topology.connect", lambda access: contextlib.nullcontext(SimpleNamespace(ask=ask)))
+    assert len(read_risks("mariadb", sb.Instance("MariaDB"))) == is_risk
 
 
 def test_the_warning_about_maxmemory_is_the_same_in_each_run():

@@ -56,7 +56,7 @@ def select_new_lines(lines: ServiceLines, nodes: Collection[str], suspects: Coll
     for node in nodes:
         for shape, line in _list_shapes(lines.read_node(node, since, end)):
             if shape not in healthy and any(map(str.isalpha, shape)):
-                candidate = _Candidate(_rank_severity(line.text), node not in suspects, line.time, node, line.text)
+                candidate = _Candidate(rank_severity(line.text), node not in suspects, line.time, node, line.text)
                 best[shape] = min(candidate, best.get(shape, candidate))
     return [Wrote(each.node, round(each.time / 1e9, 1), quote_text(each.text)) for each in sorted(best.values())[:MAX_KEPT]]
 
@@ -76,5 +76,6 @@ def _drop_repeats(lines: Iterable[PlacedLine]) -> Iterator[PlacedLine]:
             yield line
 
 
-def _rank_severity(text: str) -> int:
+def rank_severity(text: str) -> int:
+    """Return a number that is smaller for a line with worse words."""
     return next((rank for rank, words in enumerate(SEVERITIES) if words.search(text)), len(SEVERITIES))

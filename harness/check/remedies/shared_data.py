@@ -8,6 +8,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.verdicts.fixes import Change, Fix
 
+MECHANISM = "shared-data"
 COST = "the servers are down once, and each replica copies its data anew"
 OWN_CHOICE = Change(obstacle="only you know whose data the shared files should remain")
 
@@ -16,7 +17,7 @@ def list_shared_data_risks(events: Events) -> list[Fix]:
     """Return a standing risk for each group of servers that overwrite each other's files."""
     subject = events.first(Subject) or Subject()
     in_effect = [shared for shared in subject.shared_data if shared.is_in_effect]
-    return [Fix(shared.describe(), shared.advise(), cost=COST, change=OWN_CHOICE) for shared in in_effect]
+    return [Fix(shared.describe(), shared.advise(), MECHANISM, cost=COST, change=OWN_CHOICE) for shared in in_effect]
 
 
 def explain_unsafe_change(subjects: Iterable[Subject], services: Collection[str], settings: Collection[str]) -> str:

@@ -47,6 +47,7 @@ _STAMP = r"(?:\d{4}[-/.]\d\d[-/.]\d\d[T ,]\d\d:\d\d:\d\d\S*|\d\d \w{3} \d{4} \d\
 _LINE_PREFIX = re.compile(
     rf"^.{{0,20}}?{_STAMP}[\])]?\s+(?:[.*#-] |\[?(?:[A-Z] \||INFO|WARN(?:ING)?|LOG|ERROR|DEBUG)\b[\]:]*\s*)?"
 )  # its time and level
+_ZONE_AND_PROCESS = re.compile(r"^[A-Z]{3,4} \[\d+\] ")  # what may be left of that
 PREFILTER_WORDS = (  # each of the patterns needs one of these; most lines have none, and words are found fast
     "flush", "discard", "truncat", "lost", "losing", "loss", "roll", "rewind", "corrupt", "checksum", "resync", "resetting", "autoheal",
     "master", "primary", "leader", "leading", "timeline", "election", "promot",
@@ -87,7 +88,7 @@ def quote_line(line: LogLine) -> Wrote:
 
 def quote_text(text: str) -> str:
     """Return a log line for a finding: without its time, its level and secrets, and shortened."""
-    return shorten(" ".join(strip_line(mask_output(text)).split()), MAX_FINDING_QUOTE_LENGTH)
+    return shorten(" ".join(_ZONE_AND_PROCESS.sub("", strip_line(mask_output(text))).split()), MAX_FINDING_QUOTE_LENGTH)
 
 
 def strip_line(text: str) -> str:

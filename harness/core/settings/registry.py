@@ -28,6 +28,7 @@ BUILTIN_TARGETS = "splitbrain.targets"
 DECLARED_LISTS = {  # an optional module beside a target's own -> the list in it
     "chores": "CHORES",
     "fix_writers": "FIX_WRITERS",
+    "known_errors": "ERRORS",
     "known_repairs": "REPAIRS",
     "server_programs": "SERVER_PROGRAMS",
 }

@@ -24,6 +24,7 @@ from splitbrain.harness.experiments.assessment.change import (
     miss_omitted_changes,
 )
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
+from splitbrain.harness.experiments.assessment.error_watch import watch_errors
 from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_next_row
 from splitbrain.harness.experiments.assessment.parts import list_row
@@ -116,6 +117,7 @@ class Assessment:
     def _play_parts(self, logbook: Logbook) -> None:
         if self._request.plan.apply and not self._rehearse_change(logbook):
             return
+        self._record.errors = watch_errors(self._stage.located.copy, logbook.say)
         player = self._make_player(logbook)
         if (room := self._play_until_room(player, logbook)).copies > 1:
             self._play_side_by_side(player, logbook, self._list_risks(), room)

@@ -5,18 +5,20 @@ Symptoms have one cause if they have the same fix. Fixes that explain exactly th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.remedies import shared_data
+from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.util.log_templates import make_log_template
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER, label_nodes, split_quoted_output
 from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
+from splitbrain.harness.report.assessment.quotes import find_shape, tell_quotes
 from splitbrain.harness.report.assessment.rows import get_assessed, list_played
 from splitbrain.harness.report.assessment.symptoms import NO_HARM_YET, Harm, Symptom, list_symptoms
 from splitbrain.harness.report.outline import Part
@@ -30,6 +32,7 @@ NEW_LINES_LABEL, MAX_NEW_LINES = "new in logs", 3
 UNKNOWN_CAUSE = "not known: no setting, answer or log line of this run is a cause that Splitbrain knows"
 UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
 UNKNOWN_COST = "not known"
+UNKNOWN_ERROR_FIX = "none is known; look whether the original logs this too"
 NOT_PROVOKED = "nothing yet: none of the failures provokes this"
 WARNING_TITLES = {
     Harm.LOSS: "loses writes",
@@ -51,15 +54,23 @@ class ToldFinding(NamedTuple):
 
 @dataclass
 class _Cause:
-    """Some symptoms of one service, and the fixes that they share. A risk that no row provokes has no symptoms."""
+    """Some symptoms of one service, and the fixes that they share. A risk that no row provokes has no symptoms.
+
+    `chores` have failed with a line that one of the fixes quotes.
+    """
 
     service: str
     symptoms: list[Symptom]
     fixes: list[Fix]
+    chores: list[AssessedChore] = field(default_factory=list)
 
     @property
     def fails(self) -> bool:
         return any(symptom.fails for symptom in self.symptoms)
+
+    @property
+    def is_shared_data(self) -> bool:
+        return any(fix.mechanism == shared_data.MECHANISM for fix in self.fixes)
 
 
 def tell_findings(results: Results) -> list[ToldFinding]:
@@ -67,11 +78,13 @@ def tell_findings(results: Results) -> list[ToldFinding]:
     causes = _list_causes(results)
     for cause in causes:
         cause.symptoms.sort(key=lambda symptom: _rank(symptom, results), reverse=True)
-    causes.sort(key=lambda cause: [_rank(symptom, results) for symptom in cause.symptoms], reverse=True)
+    causes.sort(key=lambda cause: (cause.is_shared_data, [_rank(symptom, results) for symptom in cause.symptoms]), reverse=True)
+    chores = _tell_chores(results, causes)
     told = [_tell(cause, results) for cause in causes]
-    chores = [_tell_chore(chore, chore.fix) for chore in get_assessed(results).chores if chore.fix is not None]
     failing = [finding for finding in (*told, *chores) if finding.fails]
     others = [finding for finding in (*chores, *told) if not finding.fails]
+    quoted = _list_quoted_shapes(line for finding in (*told, *chores) for _, lines in finding.parts for line in lines)
+    others += [_tell_error(error) for error in get_assessed(results).errors if quoted.isdisjoint(map(find_shape, error.lines))]
     return [
         *(finding._replace(label=f"finding {number}") for number, finding in enumerate(failing, 1)),
         *(finding._replace(label=f"warning {number}") for number, finding in enumerate(others, 1)),
@@ -128,6 +141,35 @@ def _list_harmful(cause: _Cause) -> list[Symptom]:
     return [symptom for symptom in cause.symptoms if symptom.harm is not Harm.RISK]
 
 
+def _list_quoted_shapes(sentences: Iterable[str]) -> set[str]:
+    return {find_shape(line) for sentence in sentences if (line := split_quoted_output(sentence)[2])}
+
+
+def _tell_chores(results: Results, causes: Sequence[_Cause]) -> list[ToldFinding]:
+    """Add each failed chore to the cause that quotes the same line, and tell the others."""
+    told = []
+    for chore in get_assessed(results).chores:
+        if chore.fix is None:
+            continue
+        shapes = _list_quoted_shapes([chore.fix.says])
+        alike = (cause for cause in causes if shapes & _list_quoted_shapes(fix.says for fix in cause.fixes))
+        if cause := next((cause for cause in alike if cause.service == chore.service and (cause.fails or not chore.fails)), None):
+            cause.chores.append(chore)
+        else:
+            told.append(_tell_chore(chore, chore.fix))
+    return told
+
+
+def _tell_error(error: RepeatingError) -> ToldFinding:
+    times = f"{format_count(error.count, 'time')} in {error.watched_s:.0f} s"
+    parts: list[Part] = [(WHAT_LABEL, [f"{times}, while the copy was healthy and idle, {error.service}{LOGGED_MARKER}{error.lines[0]}"])]
+    if error.action:
+        parts += _advise([Fix(error.meaning, error.action, cost=error.cost)], None)
+    else:
+        parts += [(WHY_LABEL, [UNKNOWN_CAUSE]), (NO_FIX_LABEL, [UNKNOWN_ERROR_FIX]), (COST_LABEL, [UNKNOWN_COST])]
+    return ToldFinding("", f"{error.service} keeps logging an error", False, parts)
+
+
 def _tell_chore(chore: AssessedChore, fix: Fix) -> ToldFinding:
     title = f"{chore.service} cannot {chore.work}{'' if chore.is_finding else ' in the copy'}"
     return ToldFinding("", title, chore.fails, [(WHAT_LABEL, [chore.says]), *_advise([fix], None)])
@@ -135,11 +177,15 @@ def _tell_chore(chore: AssessedChore, fix: Fix) -> ToldFinding:
 
 def _tell(cause: _Cause, results: Results) -> ToldFinding:
     happened = list(_describe_symptoms(cause.symptoms)) or [NOT_PROVOKED]
+    happened += [f"it cannot {chore.work} either: {chore.says}" for chore in cause.chores]
+    happened += tell_quotes(quote for symptom in cause.symptoms for quote in symptom.quotes)
     advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms, results)
     return ToldFinding("", _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
 
 
 def _write_title(cause: _Cause, results: Results) -> str:
+    if cause.is_shared_data:
+        return f"{cause.service} shares a data folder between servers"
     if not cause.symptoms:
         return f"{cause.service} has a risky setting"
     worst = cause.symptoms[0]
@@ -217,9 +263,10 @@ def _advise_without_fix(symptoms: Sequence[Symptom], results: Results) -> Iterat
 def _quote_new_lines(symptoms: Sequence[Symptom], results: Results) -> list[str]:
     """Return a few lines that only the failing system has logged, without those that the symptoms quote."""
     quotes: dict[str, str] = {}  # by shape
+    shown = {find_shape(quote.line) for symptom in symptoms for quote in symptom.quotes}
     for symptom in symptoms:
         own = results.parts[symptom.row.part]
         for line in own.new_lines:
-            if not any(line.text.removesuffix("…") in each.says for each in symptoms):
-                quotes.setdefault(make_log_template(line.text), f"{own.names.get(line.node, line.node)}{LOGGED_MARKER}{line.text}")
+            if find_shape(line.text) not in shown and not any(line.text.removesuffix("…") in each.says for each in symptoms):
+                quotes.setdefault(find_shape(line.text), f"{own.names.get(line.node, line.node)}{LOGGED_MARKER}{line.text}")
     return list(quotes.values())[:MAX_NEW_LINES]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -85,12 +85,12 @@ def format_progress(results: Results, part: Part) -> str:
     return escape_line(f"{name_row(results, part)}: {describe_absence(part)}")
 
 
-def describe_broken_nodes(own: Results) -> list[str]:
-    """Return a sentence for each node that stayed broken, with what it logged. Nodes of which the same is said share one."""
+def describe_broken_nodes(own: Results, shorten: Callable[[str], str] = str) -> list[str]:
+    """Return a sentence for each node that stayed broken, as `shorten` leaves it. Nodes of which the same is said share one."""
     subjects: dict[str, list[str]] = {}
     for anomaly in own.anomalies:
         if anomaly.type == NOT_RECOVERED:
-            subject, _, predicate = anomaly.message.partition(" ")
+            subject, _, predicate = shorten(anomaly.message).partition(" ")
             subjects.setdefault(predicate, []).append(subject)
     return [label_nodes(f"{', '.join(nodes)} {predicate}", own.names) for predicate, nodes in subjects.items()]
 

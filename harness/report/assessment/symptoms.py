@@ -5,7 +5,8 @@ A row can have several: a power cut may lose writes because of one setting, and 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -24,6 +25,7 @@ from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.verdicts.fixes import Fix
 from splitbrain.harness.report.assessment.losses import format_share, format_span, has_lost_all_before
+from splitbrain.harness.report.assessment.quotes import Quote, drop_quote, find_quote
 from splitbrain.harness.report.assessment.rows import (
     REPLICAS_DIFFER,
     STALE_READ,
@@ -72,6 +74,8 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR, "outage"), Harm.OUTAGE),
 }
 REBUILD_REPLICA = "find in the replica's log why it stopped following, and rebuild it from the primary"
+# A refused connection names the port through which the run reaches a node, and adds nothing to "it did not recover".
+OWN_CONNECTION_ERROR = re.compile(r": [^;]*onnect[^;]*\b127\.0\.0\.1\b.*")
 NO_HARM_YET = "no write was lost this time, but some can be lost"
 SPLIT_BRAIN_FIX = replace(
     DEPOSED_READS, says="a replaced primary does not know that at once, so clients that still reach it may read old data or lose writes"
@@ -85,6 +89,7 @@ class Symptom:
     says   what happened, as an unescaped clause
     types  those of the row's findings that it covers; none if it fails nothing
     hint   what its checker advises, for want of a fix
+    quotes  what its crashed and broken nodes logged
     """
 
     row: AssessedRow
@@ -94,6 +99,7 @@ class Symptom:
     types: Sequence[str] = ()
     fixes: list[Fix] = field(default_factory=list)
     hint: str = ""
+    quotes: list[Quote] = field(default_factory=list)
 
 
 def list_symptoms(row: AssessedRow, own: Results) -> list[Symptom]:
@@ -122,7 +128,8 @@ def _list_violations(row: AssessedRow, own: Results) -> list[Symptom]:
     _join_split_brain(types_by_harm, own.fixes)
     symptoms = [_make_violation(row, own, harm, types) for harm, types in sorted(types_by_harm.items())]
     symptoms = symptoms or [Symptom(row, usual_harm, describe_part(own), fails=True)]
-    _share_fixes(symptoms, own.fixes)
+    excused = {HARM_BY_TYPE.get(finding.type, Harm.LOSS) for finding in row.findings if not finding.fails} - types_by_harm.keys()
+    _share_fixes(symptoms, own.fixes, excused)
     return symptoms
 
 
@@ -134,12 +141,17 @@ def _join_split_brain(types_by_harm: dict[Harm, list[str]], fixes: Sequence[Fix]
         types_by_harm[Harm.LOSS] += types_by_harm.pop(Harm.BROKEN_NODE)
 
 
-def _share_fixes(symptoms: Sequence[Symptom], fixes: Sequence[Fix]) -> None:
-    """Give each fix to the symptom of its kind. One without such a symptom goes to the worst that is still unexplained."""
+def _share_fixes(symptoms: Sequence[Symptom], fixes: Sequence[Fix], excused: Collection[Harm]) -> None:
+    """Give each fix to the symptom of its kind. One without such a symptom goes to the worst that is still unexplained.
+
+    The cause of an `excused` harm, such as an accepted loss, says nothing about an unexplained one.
+    """
     for symptom in symptoms:
         symptom.fixes = [fix for fix in fixes if HARM_BY_MECHANISM.get(fix.mechanism) is symptom.harm]
     others = [fix for fix in fixes if not any(fix in symptom.fixes for symptom in symptoms)]
     unexplained = [symptom for symptom in symptoms if not symptom.fixes]
+    if unexplained:
+        others = [fix for fix in others if HARM_BY_MECHANISM.get(fix.mechanism) not in excused]
     (unexplained or symptoms)[0].fixes += others
 
 
@@ -153,14 +165,18 @@ def _make_violation(row: AssessedRow, own: Results, harm: Harm, types: list[str]
         hint = violations.reason.hint if violations.reason is not None else ""
     if harm is Harm.LOSS and row.lost:
         sentences = _reword_loss(sentences, row, own)
+    if CRASH in types:
+        sentences = [drop_quote(sentence) for sentence in sentences]
     if NOT_RECOVERED in types:
-        sentences += describe_broken_nodes(own)  # last, since they end with a quoted log line
+        sentences += describe_broken_nodes(own, lambda message: OWN_CONNECTION_ERROR.sub("", drop_quote(message)))
+    broken = [anomaly for anomaly in own.anomalies if anomaly.type in types and anomaly.type in (CRASH, NOT_RECOVERED)]
+    quotes = [quote for anomaly in broken if (quote := find_quote(anomaly, own.names)) is not None]
     if REPLICAS_DIFFER in types:
         hint = hint or REBUILD_REPLICA
     excesses = [finding.exceeds for finding in row.findings if finding.exceeds and finding.type in types]
     sentences += [f"worse than accepted: {excess}" for excess in excesses]
     labelled = [label_nodes(sentence, own.names) for sentence in sentences if sentence]  # singly, since names after a quote are left alone
-    return Symptom(row, harm, "; ".join(labelled), True, types, hint=hint)
+    return Symptom(row, harm, "; ".join(dict.fromkeys(labelled)), True, types, hint=hint, quotes=quotes)
 
 
 def _narrow_results(own: Results, harm: Harm, types: list[str]) -> Results:
@@ -207,7 +223,7 @@ def _add_two_primaries(symptoms: list[Symptom], row: AssessedRow, own: Results) 
     says = f"{who} claimed the primary's role {time}"
     related = [symptom for symptom in symptoms if TWO_PRIMARIES in symptom.types]
     related += [symptom for symptom in symptoms if symptom.harm in (Harm.LOSS, Harm.WRONG_ANSWERS)]
-    if related and related[0].harm is Harm.BROKEN_NODE:  # its sentence may end with a quoted log line
+    if related and related[0].harm is Harm.BROKEN_NODE:
         related[0].says = f"{says}; {related[0].says}"
     elif related:
         related[0].says += f"; {says}"

@@ -6,7 +6,7 @@ import asyncio
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.run import Warned
-from splitbrain.harness.core.events.subject import ChoreTried
+from splitbrain.harness.core.events.subject import ChoreTried, Subject
 from splitbrain.harness.core.protocols.chores import HasChores
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Node, Site
@@ -21,6 +21,9 @@ CHORES_LIMIT_S = 10.0  # for all chores of one node
 async def record_chores(target: Target, site: Site, events: EventLog) -> None:
     """Emit the outcome of each server's chores. Do nothing unless the site is a disposable copy."""
     if not isinstance(target, HasChores) or not with_defaults(site, SiteDefaults).is_copy:
+        return
+    subject = events.log.first(Subject) or Subject()
+    if any(shared.is_in_effect for shared in subject.shared_data):  # one server's work would overwrite another's files
         return
     do_chores = target.do_chores
 

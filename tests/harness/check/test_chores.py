@@ -52,6 +52,11 @@ def test_a_local_cause_is_a_finding_that_its_line_accepts(tmp_path, name, line):
     assert "YOUR REASON" in dict(make_report(results).list_parts())["accepted"]
 
 
+def test_a_local_error_beside_a_network_error_is_a_warning(tmp_path):
+    results = judge(assess(tmp_path, "failed", f"curl: (6) Could not resolve host: vault\n00:00:00.500 {DENIED}"))
+    assert results.valid is True and "warning 1" in dict(make_report(results).list_parts())
+
+
 def test_a_local_cause_that_the_copy_may_have_brought_is_a_warning(tmp_path):
     differences = dict.fromkeys(["db", "node"], "the copy has replaced a bind mount")
     results = judge(assess(tmp_path, "failed", DENIED, differences=differences))
@@ -64,6 +69,7 @@ def test_a_local_cause_that_the_copy_may_have_brought_is_a_warning(tmp_path):
     [
         'Could not connect to the endpoint URL: "https://s3.example.com/wal"',
         "backup@vault: Permission denied (publickey).",
+        "scp: cannot create /archive/000000010000000000000001: Permission denied",
         "sh: 1: wal-g: not found",  # its download may have failed
         "cp: cannot stat 'pg_wal/000000010000000000000001': No such file or directory",
     ],

@@ -7,9 +7,17 @@ from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.check.explanations import new_lines
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.remedies.precedence import explain_crash_loop, explain_failed_save
+from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.core.verdicts.fixes import FoundRisk, RecordedRisks, Risk
-from splitbrain.harness.report.assessment.findings import NEW_LINES_LABEL, PROJECT_FIX_LABEL, UNKNOWN_CAUSE, WHY_LABEL, tell_findings
+from splitbrain.harness.report.assessment.findings import (
+    NEW_LINES_LABEL,
+    PROJECT_FIX_LABEL,
+    UNKNOWN_CAUSE,
+    WHAT_LABEL,
+    WHY_LABEL,
+    tell_findings,
+)
 from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
@@ -35,9 +43,10 @@ def lose_all_in_a_stop(*risks):
     return run.add_load(lambda at, *_: LOSE if at < STOP_S else REFUSE if at < BACK_S else None, rate=5)
 
 
-def assess(folder, run, **logs):
+def assess(folder, run, errors=(), **logs):
     """Return the run's own results, and the parts of each finding. A log is a list of (second, line)."""
     assessment = SimulatedAssessment(folder).play("primary-stop", run=run)
+    assessment.record.errors = list(errors)
     (name,) = assessment.parts
     for node, lines in logs.items():
         (assessment.folder / name / "logs" / node).mkdir(exist_ok=True)
@@ -95,6 +104,33 @@ def test_a_member_that_always_bootstraps_is_named_and_gets_no_restart_policy(tmp
     assert "--wsrep-new-cluster" in finding[WHY_LABEL][0]
     assert bool(explain_crash_loop({"one", "two"}, [own], [])) is is_withheld
     assert explain_crash_loop({"two"}, [own], []) == explain_crash_loop({"one"}, [own], [own.fixes[0].action]) == ""
+
+
+def test_a_folder_that_fails_a_chore_and_a_row_and_fills_the_log_is_one_finding(tmp_path):
+    run = lose_all_in_a_stop(NO_APPEND_ONLY_FILE).emit(0.9, "chore", node="n1", began=0, outcome={"name": "snapshot", "state": "failed"})
+    errors = [RepeatingError("one", ["Background saving error", DENIED], 3, 12.0), RepeatingError("app", ["ERROR: no mail"], 6, 12.0)]
+    _, (finding, warning) = assess(tmp_path, run, errors, n1=[(0.5, DENIED), (5.1, DENIED)])
+    assert "snapshot" in finding[WHAT_LABEL][1] and str(finding).count("Permission denied") == 1
+    assert warning[WHAT_LABEL][0].endswith("app logged: ERROR: no mail") and warning[WHY_LABEL] == [UNKNOWN_CAUSE]
+
+
+def test_broken_nodes_have_the_users_names_and_each_of_their_lines_is_quoted_once(tmp_path):
+    run = begin_run().inject("stop", STOP_S, BACK_S, dict.fromkeys(NODES), nodes=NODES).add_load(lambda *_: None, rate=5)
+    run.emit(8, "unexpected-exit", node="n1", code=1)
+    for node, line in zip(NODES, [UNSAFE_BOOTSTRAP, "no group after 30 s", "no group after 31 s"], strict=True):
+        says = f"""Can't connect to server on '127.0.0.1'; its last log line: "{line}\""""
+        run.emit(END_S + 2, "not-recovered", node=node, waited_s=4, says=says)
+    _, (finding,) = assess(tmp_path, run, n1=[(7.9, UNSAFE_BOOTSTRAP)])
+    happened = "\n".join(finding[WHAT_LABEL])
+    assert [happened.count(text) for text in ("safe to bootstrap", "no group", "did not recover", "127.0.0.1", "n1", "n2")] == [
+        1,
+        1,
+        1,
+        0,
+        0,
+        0,
+    ]
+    assert "three, two logged: no group" in happened
 
 
 class SplitRun(SimulatedRun):
