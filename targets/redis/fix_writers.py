@@ -7,7 +7,9 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from splitbrain.harness.core.events.projects import ServiceLaunch
+from splitbrain.harness.core.secrets.masking import MASK
 from splitbrain.harness.core.verdicts.fix_steps import START_ARGUMENTS, Step
+from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.flags import Flags
 from splitbrain.harness.run.overrides.preludes import add_prelude
 from splitbrain.harness.run.overrides.services import Service
@@ -108,6 +110,8 @@ class RedisWriter(FixWriter):
     def adopt_data(self, service: Service, folders: Sequence[str], files: Sequence[str]) -> None:
         """Let a server that gets an append-only file start with its snapshot, whenever that has the later data."""
         names = {key: shlex.quote(name) for key, name in _name_files(folders, files).items()}
+        if any(MASK in name for name in names.values()):
+            raise Unwritable("the path of a data file has a secret in it, which the file would repeat")
         add_prelude(service, ADOPT_SNAPSHOT.format(**names, product=_name_product(service.launch)))
 
     def list_checks(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:

@@ -169,6 +169,12 @@ def test_the_servers_own_names_for_its_files_count(start):
     assert Path("carts.aof").read_text() == "later" and not Path("logs").exists()
 
 
+def test_no_override_is_written_if_the_name_of_the_snapshot_was_masked(start):
+    files = ["/data/***.rdb", "/data/appendonlydir/appendonly.aof"]
+    write(make_part(NO_APPEND_ONLY_FILE.change, folder="masked", events=[{"event": "subject", "data_files": {"db": files}}]))
+    assert not Path("masked/fix.yaml").exists()
+
+
 @pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonlydir/own.manifest", 100)])
 def test_a_snapshot_never_replaces_a_file_that_may_have_later_writes(start, file, time):
     write_file(file, "later", time)
