@@ -1,4 +1,4 @@
-"""Everything that the README and the docs refer to exists: pages, headings, and the files that docs/development/design.md names."""
+"""Everything that a Markdown file refers to exists: pages, headings, and the files that docs/development/design.md names."""
 
 import re
 from pathlib import Path
@@ -8,8 +8,8 @@ import pytest
 from testkit.harness.doc_steps import CODE, list_anchors
 
 TOP = Path(__file__).parents[2]
-OTHER_PAGES = ("README.md", "CONTRIBUTING.md", "examples/README.md", "nemeses/LINKS.md", "targets/FIXES.md")
-PAGES = [*(TOP / name for name in OTHER_PAGES), *sorted((TOP / "docs").rglob("*.md"))]
+FOLDERS = ("docs", "examples", "bench", "specs", "harness", "checkers", "nemeses", "workloads", "targets", "testkit", "tests")
+PAGES = sorted([*TOP.glob("*.md"), *(page for folder in FOLDERS for page in (TOP / folder).rglob("*.md"))])
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))

@@ -3,12 +3,13 @@
 import tempfile
 from pathlib import Path
 
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.read import read_history
+from tests.ci.properties import with_examples
 
 FOLDER = tempfile.TemporaryDirectory()
 PATH = Path(FOLDER.name) / "history"
@@ -19,7 +20,7 @@ def fuzz(count, *strategies, **named_strategies):
 
     def make_test(check):
         def test(sample):
-            limits = settings(max_examples=sample(count, quick=count // 5), deadline=None)
+            limits = with_examples(sample(count, quick=count // 5))
             limits(given(*strategies, **named_strategies)(check))()
 
         return test

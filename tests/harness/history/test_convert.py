@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.harness.cli.app import main
@@ -17,6 +17,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values as values_of
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
+from tests.ci.properties import with_examples
 
 CORPORA = Path(__file__).resolve().parents[3].parent / "shared" / "corpora"
 text = st.text(st.characters(codec="utf-8", exclude_characters="\x00"), max_size=6)
@@ -40,7 +41,7 @@ def histories(draw):
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None)
+@with_examples(300)
 @given(histories(), st.sampled_from(["jsonl", "edn", "json"]))
 def test_write_then_read_gives_same_ops(ops, format):
     with tempfile.TemporaryDirectory() as folder:
@@ -50,7 +51,7 @@ def test_write_then_read_gives_same_ops(ops, format):
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None)
+@with_examples(300)
 @given(histories(), st.booleans())
 def test_compiled_code_writes_the_same_edn(ops, keyed):
     """Large histories are written by a kernel, which leaves unusual lines to Python."""

@@ -1,7 +1,7 @@
 """Reading test.jepsen, the only file that a crashed run leaves: its history as far as it goes, or a clear error."""
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from splitbrain.harness.core.errors import HistoryError
@@ -10,6 +10,7 @@ from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.fressian import FressianReader
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, encode_fressian, encode_ops, encode_run
+from tests.ci.properties import with_examples
 from tests.harness.history.fuzzing import fuzz, try_read
 from tests.harness.history.history_samples import EXPECTED_OPS, to_rows, write_history_file
 
@@ -98,7 +99,7 @@ def test_fressian_set_equals_edn_set():
 
 
 @pytest.mark.slow
-@settings(max_examples=300, deadline=None)
+@with_examples(300)
 @given(st.lists(st.tuples(st.floats(0, 1), st.integers(0, 255)), max_size=4), st.booleans(), st.floats(0.1, 1))
 def test_corrupted_bytes_raise_only_history_error(changes, crashed, cut):
     data = bytearray(encode_run(OPS, 3, crashed))

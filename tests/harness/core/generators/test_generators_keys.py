@@ -5,12 +5,13 @@ from collections import defaultdict
 from functools import partial
 
 import pytest
-from hypothesis import assume, given, settings
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import perfect_info, quick, simulate
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from tests.ci.properties import with_examples
 from tests.harness.core.generators.generator_helpers import a, done_after, invocations
 
 
@@ -148,7 +149,7 @@ def test_invariants_hold_under_any_crashes(sample):
         per_key=st.integers(2, 3),
         ends=st.lists(st.tuples(st.sampled_from([OK, FAIL, INFO]), st.integers(0, 60)), min_size=1, max_size=12),
     )
-    settings(max_examples=sample(150, quick=40), deadline=None)(draw(check_invariants))()
+    with_examples(sample(150, quick=40))(draw(check_invariants))()
 
 
 def check_invariants(leaf, wraps, keyed, groups, per_key, ends):
