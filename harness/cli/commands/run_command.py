@@ -29,7 +29,9 @@ from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, Us
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.playing import Assessment
+from splitbrain.harness.experiments.assessment.rehearsal import rehearse_fixes
 from splitbrain.harness.experiments.assessment.wishes import refuse_override
+from splitbrain.harness.report.assessment.report import AssessmentReport
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.copies import provide_copy
@@ -90,8 +92,28 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
         return run_and_report(
             plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed, run, resources.close
         )
-    complete = run.play if isinstance(run, Assessment) else partial(single_run.complete_run, run)
-    return report_run(complete, plan, bool(options["json"]), details, options["junit"], html)
+    if isinstance(run, Assessment):
+        return _assess_and_report(run, plan, bool(options["json"]), details, options["junit"], html, resources.close)
+    return report_run(partial(single_run.complete_run, run), plan, bool(options["json"]), details, options["junit"], html)
+
+
+def _assess_and_report(
+    assessment: Assessment, plan: Plan, as_json: bool, details: bool, junit: Path | None, html: bool, discard_copy: Callable[[], None]
+) -> int:
+    """Print the verdict, and then how its fixes did in their rehearsal. JSON is one document, so that waits for both."""
+
+    def play() -> single_run.RunEnd:
+        run_end = assessment.play()
+        if as_json and (rehearsed := rehearse_fixes(assessment, discard_copy)) is not None:
+            return run_end._replace(results=rehearsed)
+        return run_end
+
+    exit_code = report_run(play, plan, as_json, details, junit, html)
+    if not as_json and (results := rehearse_fixes(assessment, discard_copy)) is not None:
+        if html:
+            _write_page(Path(results.path))
+        print(AssessmentReport(results).format_rehearsal(), flush=True)
+    return exit_code
 
 
 def warn_about_node_count(plan: Plan) -> None:

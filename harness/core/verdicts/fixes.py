@@ -24,6 +24,7 @@ Mechanism = Literal[
     "stale-read",
     "outage",
 ]
+Outcome = Literal["cured", "partly cured", "not cured", "harms", "unproven", "not tried"]
 
 
 class Change(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -108,6 +109,39 @@ class Fix(msgspec.Struct, omit_defaults=True):
         return f"{advice}. Cost: {self.cost}" if self.cost else advice
 
 
+class Proof(msgspec.Struct, omit_defaults=True):
+    """What the rehearsal has shown about one fix.
+
+    action        that of the fix
+    outcome       "cured" or "partly cured" if all or some of its rows that were decided are rid of what it explains; "not cured" if none
+                  is; "harms"; "unproven" if its rows were played and show nothing either way; or "not tried"
+    says          the evidence, or why there is none, in a sentence for each group of rows
+    is_withdrawn  it has been taken out of the file, and of the command that tries it
+    """
+
+    action: str
+    outcome: Outcome
+    says: list[str] = []
+    is_withdrawn: bool = False
+
+
+class Rehearsal(msgspec.Struct, omit_defaults=True):
+    """How a run has tried its own fixes. This has no bearing on its verdict.
+
+    proofs    one for each fix
+    applying  what it cost to apply the last file that was tried to a copy under load; "" if none was
+    runs      the folder of each assessment that has tried some fixes, relative to the run's
+    """
+
+    proofs: list[Proof] = []
+    applying: str = ""
+    runs: list[str] = []
+
+    def list_withdrawn(self) -> list[str]:
+        """Return the actions of the fixes that have been withdrawn."""
+        return [proof.action for proof in self.proofs if proof.is_withdrawn]
+
+
 class Override(msgspec.Struct, omit_defaults=True):
     """What became of a run's fixes as a Compose override.
 
@@ -120,6 +154,7 @@ class Override(msgspec.Struct, omit_defaults=True):
     compose    with `steps`: the words with which their Compose commands begin
     costs      the `action` of each fix -> its `cost`
     steps_command  the shell command that runs `steps`, which it reads from the file
+    rehearsal  whether each fix has worked; null if the run has not looked into that
     """
 
     file: str = ""
@@ -131,6 +166,7 @@ class Override(msgspec.Struct, omit_defaults=True):
     compose: list[str] = []
     costs: dict[str, str] = {}
     steps_command: str = ""
+    rehearsal: Rehearsal | None = None
 
     def list_step_lines(self) -> list[str]:
         """Return the lines of the shell command that applies it. A stored run may have only the steps themselves."""

@@ -30,7 +30,8 @@ class Logbook:
     results     by the folder of their part
     failed_run  the last run that ended without a verdict
     warned      the warnings that some run has printed
-    has_stopped  --stop-on-anomaly has ended the assessment
+    stop_reason  why no further row may begin, as after a finding with --stop-on-anomaly
+    failed_start  why a fresh copy of the project that --apply has changed did not start
     """
 
     def __init__(self, folder: Path, record: AssessmentRecord, quiet: bool, stops_on_anomaly: bool) -> None:
@@ -38,7 +39,7 @@ class Logbook:
         self.results: dict[str, Results] = {}
         self.failed_run: RunEnd | None = None
         self.warned: set[str] = set()
-        self.has_stopped = False
+        self.stop_reason = self.failed_start = ""
         self._has_renewed = False
 
     def list_waiting(self) -> list[Part]:
@@ -73,15 +74,19 @@ class Logbook:
         results = judge_assessment(self.folder, self.record, self.results)
         for line in format_progress(results, part).splitlines():
             self.say(line)
-        if self._stops_on_anomaly and results.valid is False:
-            self.has_stopped = True
-            self.give_up(STOPPED_ON_ANOMALY)
+        if why := self.explain_stop(results):
+            self.stop_reason = why
+            self.give_up(why)
+
+    def explain_stop(self, results: Results) -> str:
+        """Return why no further row may begin after these, or ""."""
+        return STOPPED_ON_ANOMALY if self._stops_on_anomaly and results.valid is False else ""
 
     def restore(self, row: Part) -> None:
         """Let a row wait again, as it was before an attempt."""
         self.update(row)
-        if self.has_stopped:
-            self.give_up(STOPPED_ON_ANOMALY)
+        if self.stop_reason:
+            self.give_up(self.stop_reason)
 
     def set_aside(self, row: Part, attempt: Attempt, why: str) -> None:
         """Let a row wait again, and keep its attempt as a first try, whose rulings count too."""

@@ -11,7 +11,7 @@ from splitbrain.harness.core.failures.declaration import Design, Failure
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
 from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.core.settings import defaults
-from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
+from splitbrain.harness.experiments.assessment.wishes import explain_unwanted_row
 from splitbrain.harness.run.planning.default_load import find_loss_workload
 from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.run.preparation.decision import Decision
@@ -50,7 +50,7 @@ def list_row(request: Request, service: str, failure: Failure, decision: Decisio
     """Return the part of a failure before it is played: either with the reason for leaving it out, or as missing."""
     setup = set_up_row(decision, failure)
     design = setup.design_failure()
-    row, unwanted = Part(service, failure.name, design.says), explain_unwanted(request, failure)
+    row, unwanted = Part(service, failure.name, design.says), explain_unwanted_row(request, service, failure)
     omission = find_omission(failure, setup)
     if unwanted:
         return replace(row, not_played=omission.why if omission else unwanted)

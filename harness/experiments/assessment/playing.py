@@ -7,9 +7,7 @@ import traceback
 from collections.abc import Mapping
 from pathlib import Path
 
-from msgspec.structs import replace
-
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, summarize_error
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.secrets.masking import mask
@@ -25,6 +23,7 @@ from splitbrain.harness.experiments.assessment.change import (
 )
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.error_watch import watch_errors
+from splitbrain.harness.experiments.assessment.fix_file import write_fix_file
 from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_next_row
 from splitbrain.harness.experiments.assessment.parts import list_row
@@ -39,11 +38,9 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder
 
 INTERRUPTED = "the run was interrupted"
@@ -55,7 +52,13 @@ class Assessment:
     def __init__(self, request: Request, stage: Stage, record: AssessmentRecord, quiet: bool) -> None:
         self._request, self._stage, self._record, self._quiet = request, stage, record, quiet
         self._admitted: dict[str, Decision] = {}  # by service: the decision that the user has agreed to
+        self.logbook: Logbook | None = None  # once `play` has begun
         self._admit_services(record)
+
+    @property
+    def request(self) -> Request:
+        """The request for the project that the rows have seen, which --apply may have changed."""
+        return self._request
 
     def make_plan(self) -> Plan:
         """Return the plan that names the assessment."""
@@ -94,8 +97,14 @@ class Assessment:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
         plan = self.make_plan()
         folder = create_run_folder(Path(plan.store), plan, secrets.token_hex(3))
-        logbook = Logbook(folder, self._record, self._quiet, self._request.plan.stop_on_anomaly)
+        logbook = self.logbook = Logbook(folder, self._record, self._quiet, self._request.plan.stop_on_anomaly)
         logbook.say(f"run {folder.name}, seed {plan.seed}: each failure alone, on a healthy system")
+        self.fill(logbook)
+        with defer_hangup(), defer_first_interrupt():
+            return self._finish(logbook)
+
+    def fill(self, logbook: Logbook) -> None:
+        """Play all parts into a logbook of the record. Ctrl-C, or an error after the first result, only gives up the others."""
         try:
             with mark_run_as_live(), interrupt_on_sigterm():
                 logbook.store()
@@ -111,8 +120,6 @@ class Assessment:
             if not logbook.results:
                 raise
             logbook.give_up(logbook.note_bug(summarize_error(error), traceback.format_exc()))
-        with defer_hangup(), defer_first_interrupt():
-            return self._finish(logbook)
 
     def _play_parts(self, logbook: Logbook) -> None:
         if self._request.plan.apply and not self._rehearse_change(logbook):
@@ -140,13 +147,17 @@ class Assessment:
                 logbook.give_up(why)
                 return False
         miss_omitted_changes(self._request, self._record)
-        if logbook.has_stopped or logbook.failed_run is not None or not wants_changed_project(self._request):
+        if logbook.stop_reason or logbook.failed_run is not None or not wants_changed_project(self._request):
             logbook.give_up(f"the run of {APPLY} ended without a verdict")  # in the other cases, no row is waiting
             return False
         await_changed_rows(self._request, logbook)
-        self._stage.apply_change()
-        self._request, changed = self._stage.request, AssessmentRecord([], [])
-        self._admit_services(changed)
+        try:
+            self._stage.apply_change()
+            self._request, changed = self._stage.request, AssessmentRecord([], [])
+            self._admit_services(changed)
+        except SetupError as error:
+            logbook.failed_start = mask(error.seen)
+            raise
         adopt_changed_record(self._record, changed)
         logbook.store()
         return True
@@ -182,13 +193,8 @@ class Assessment:
             replace_file(folder / ERROR_FILE, f"{failed_run.error}\n")
             share_part_files(folder, failed_run.folder)
             return RunEnd(folder, None, failed_run.exit_code)
-        if advised := _list_advised_parts(logbook):
-            from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
-
-            with isolate_failure("writing fix.yaml", str(folder)):
-                request = self._request
-                parts = [logbook.results[row.part] for row in _list_rows_after_change(logbook)]
-                self._record.override = write_override(folder, request.plan, advised, request.other_options, parts, is_assessment=True)
+        with isolate_failure("writing fix.yaml", str(folder)):
+            self._record.override = write_fix_file(folder, self._request, logbook)
         results = finish_folder(folder, self._record, logbook.results)
         return RunEnd(folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
@@ -209,20 +215,3 @@ def _play_row(player: Player, logbook: Logbook, row: Part) -> None:
 
 def _summarize(error: SplitbrainError) -> str:
     return mask("; ".join(filter(None, [error.seen, error.way_out])))
-
-
-def _list_rows_after_change(logbook: Logbook) -> list[AssessedRow]:
-    """Return the rows that a further fix may rest on. That of `apply` has seen the old settings and volumes."""
-    return [row for row in logbook.list_judged_parts() if row.failure != APPLY]
-
-
-def _list_advised_parts(logbook: Logbook) -> list[Results]:
-    """Return the results of the rows that fail or have a cure. The fixes of an accepted finding are left out."""
-    advised = []
-    for row in _list_rows_after_change(logbook):
-        own = logbook.results[row.part]
-        if row.valid is False:
-            advised.append(own)
-        elif row.cures:
-            advised.append(replace(own, fixes=[]))
-    return advised

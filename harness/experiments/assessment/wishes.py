@@ -16,6 +16,7 @@ from splitbrain.harness.store.plan import Plan
 
 ASSESS_OPTION = f"--nemesis {defaults.ASSESS}"
 LEFT_OUT = "left out by --nemesis"
+NOT_REHEARSED = "no fix is tried on it"
 NOT_NAMED = f"on a running system, only by name: {ASSESS_OPTION},NAME"
 
 
@@ -86,6 +87,11 @@ def wants_episodes(request: Request) -> bool:
     return defaults.ASSESS not in nemesis or not set(nemesis).isdisjoint(defaults.NEMESIS_NAMES)
 
 
+def wants_rehearsal(request: Request) -> bool:
+    """Return whether the fixes are rehearsed after an assessment that finds something. That stands in for the episodes."""
+    return wants_episodes(request) and not request.plan.stop_on_anomaly
+
+
 def insists_on_episodes(request: Request) -> bool:
     """Return whether the user has asked for the episodes by name. Who omits a failure names them only to keep the rest as usual."""
     plan = request.plan
@@ -102,6 +108,12 @@ def wants_changed_project(request: Request) -> bool:
     """Return whether anything is to be played after the row `apply`."""
     others = [failure for failure in list_failures(request.plan) if failure.name != APPLY]
     return wants_episodes(request) or not all(explain_unwanted(request, failure) for failure in others)
+
+
+def explain_unwanted_row(request: Request, service: str, failure: Failure) -> str:
+    """Return why the request leaves out a failure of this service, or ""."""
+    is_needed = request.only_rows is None or failure.name == APPLY or (service, failure.name) in request.only_rows
+    return explain_unwanted(request, failure) if is_needed else NOT_REHEARSED
 
 
 def explain_unwanted(request: Request, failure: Failure) -> str:

@@ -7,6 +7,7 @@ headline.py  the verdict in one sentence
 symptoms.py  what happened in one row, and which fixes are about it
 findings.py  the symptoms of all rows by their cause, each with its fix and cost
 remarks.py   what follows the findings: gaps, alerts and commands
+rehearsal.py  whether each fix has worked when it was tried
 report.py    the `RunReport` that lays these out; page/assessment.py renders its page
 folder.py    completes the run's folder
 """

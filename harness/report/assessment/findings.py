@@ -248,6 +248,8 @@ def locate_action(action: str, override: Override | None) -> str:
     if action in override.applied:
         caution = "; read the caution below before you apply it" if override.cautions else ""
         return f". The generated {override.file} has this{caution}"
+    if override.rehearsal is not None and action in override.rehearsal.list_withdrawn():
+        return ". This was withdrawn after its rehearsal"
     why = override.unapplied.get(action)
     return f". This is left to you, since {why}" if why else ""
 

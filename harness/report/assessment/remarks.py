@@ -25,6 +25,7 @@ from splitbrain.harness.core.verdicts.fixes import Override
 from splitbrain.harness.report.assessment.chores import describe_accepted_chores, describe_unchecked_chores, list_chore_lines
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
+from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal
 from splitbrain.harness.report.assessment.rows import (
     format_seconds,
     get_assessed,
@@ -115,9 +116,8 @@ def describe_advice(results: Results) -> Iterator[Part]:
     override = get_assessed(results).override
     if override is not None and (failed or any(row.risks or row.cures for row in rows)):
         yield from _describe_further_fixes(results, override)
-        yield "caution", override.cautions
-        yield STEPS_LABEL, override.list_step_lines()
-        yield "try the fix", [_quote_command(override.command)]
+        yield from describe_rehearsal(results)
+        yield from describe_usage(override)
         yield "its options", list(_explain_client_options(results, override.command))
     hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
     hints += [doubt.reason.hint for doubt in list_gaps(results)]
@@ -125,6 +125,13 @@ def describe_advice(results: Results) -> Iterator[Part]:
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
     if lines := [*list_accept_lines(results, failed), *list_chore_lines(results), *list_gap_lines(results)]:
         yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines(), _describe_remaining_doubts(failed)]
+
+
+def describe_usage(override: Override) -> Iterator[Part]:
+    """Yield how to apply the override, and how to try it."""
+    yield "caution", override.cautions
+    yield STEPS_LABEL, override.list_step_lines()
+    yield "try the fix", [_quote_command(override.command)]
 
 
 def _describe_remaining_doubts(failed: Sequence[AssessedRow]) -> str:

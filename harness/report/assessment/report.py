@@ -17,6 +17,7 @@ from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.chores import list_failing_chores
 from splitbrain.harness.report.assessment.findings import COST_LABEL, FIX_LABELS, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
+from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal
 from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, get_assessed, list_played, name_row
 from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.failures import isolate_failure, write_files
@@ -114,6 +115,15 @@ class AssessmentReport(RunReport):
     def format_run(self, in_full: bool = False) -> str:
         last = ("path", escape_line(self.results.path)) if in_full else brief.point_to_details(self.results.path)
         return f"{self.format(in_full)}\n{summary.format_labelled(*last)}"
+
+    def format_rehearsal(self) -> str:
+        """Return what follows a verdict that was printed before the rehearsal. A withdrawal outdates its advice on the override."""
+        override = get_assessed(self.results).override
+        parts = list(describe_rehearsal(self.results))
+        if override is not None and override.rehearsal is not None and override.rehearsal.list_withdrawn():
+            parts += remarks.describe_usage(override)
+        width = summary.get_output_width()
+        return "\n".join(["", *(line for label, text in escape_parts(parts) for line in summary.wrap_paragraph(label, text, width))])
 
     def write(self) -> None:
         def format_markdown() -> str:

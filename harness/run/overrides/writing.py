@@ -6,7 +6,7 @@ A fix is written for all of its services or for none, since any of them may beco
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 
 import msgspec
@@ -40,10 +40,12 @@ def write_override(
     other_options: Sequence[str] = (),
     all_parts: Iterable[Results] = (),
     is_assessment: bool = False,
+    without: Collection[str] = (),
 ) -> Override:
     """Write the override for the fixes and cures of `parts` into the folder. `plan` and `other_options` are those of the user's request.
 
-    `all_parts` tell where the services keep their data, since a restart policy also recreates those that have passed.
+    `all_parts` tell where the services keep their data, since a restart policy also recreates those that have passed. The fixes whose
+    actions are in `without` are left out.
     """
     plan = plan.after_change()  # the fixes are for the project that the rows have seen
     runs = [read_events(Path(run, "events.jsonl")) for run in dict.fromkeys(part.path for part in (*all_parts, *parts))]
@@ -54,6 +56,8 @@ def write_override(
     client_options: list[str] = []
     fixes = sorted(_list_fixes(parts), key=lambda each: _is_policy(each[0].change))  # a policy may be safe only with the others
     for fix, events in fixes:
+        if fix.action in without:
+            continue
         if fix.client:
             client_options += fix.options
             override.unapplied[fix.action] = "it is a change to the clients"

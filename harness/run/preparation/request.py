@@ -23,6 +23,7 @@ class Request(msgspec.Struct, frozen=True):
     jobs           how many rows of an assessment to play at once; None lets the load decide
     known_absent   the members whose absence an assessment has recorded; its further copies do not wait for them
     known_fronts   what an assessment's first copy has shown about the proxies, so that its further copies need no trial
+    only_rows      the service and the failure of each row to which an assessment is limited, besides `apply`; None for no limit
     """
 
     plan: Plan
@@ -36,6 +37,7 @@ class Request(msgspec.Struct, frozen=True):
     accepts_real_effects: bool = False
     known_absent: frozenset[str] = frozenset()
     known_fronts: Fronts | None = None
+    only_rows: frozenset[tuple[str, str]] | None = None
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""

@@ -1,0 +1,168 @@
+"""Compares the rows of a trial with those of the assessment, and says what that shows about a fix.
+
+A fix is held only to the symptoms that it explains, since a row may fail for several causes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+from splitbrain.harness.check.assessed_row import has_lost_first_writes
+from splitbrain.harness.core.protocols.applying import APPLY, LOGIN_REMOVED
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdicts.fixes import Fix, Outcome, Proof
+from splitbrain.harness.experiments.assessment.trial import RowName, SeenRow, Trial
+from splitbrain.harness.report.assessment.symptoms import Harm, Symptom
+from splitbrain.harness.store.assessment import EPISODES
+
+MIN_SURE_LOSS = 5  # a failure that loses this many writes on average loses none in under 1 % of its runs
+NO_ROW = "no row that failed depends on it"
+TAKEOVER_MECHANISMS = ("failover", "lone-primary", "partition")
+TIMED_HARMS = (Harm.BROKEN_NODE, Harm.OUTAGE)  # an overloaded machine can cause these
+
+
+class Claim(NamedTuple):
+    """That a fix rids a row of a symptom."""
+
+    fix: Fix
+    seen: SeenRow
+    symptom: Symptom
+
+
+class Damage(NamedTuple):
+    """How the fixes of a trial have done harm, and the rows that would show it again."""
+
+    says: str
+    rows: tuple[RowName, ...]
+
+
+class Effect(IntEnum):
+    """What a trial shows about a claim. Of two tries of a row, the lower one counts."""
+
+    CAUSE_REMAINS = 0
+    SYMPTOM_REMAINS = 1
+    OTHER_CAUSE = 2
+    UNDECIDED = 3
+    CURED = 4
+    NOT_PLAYED = 5
+
+
+def list_claims(rows: Sequence[SeenRow]) -> list[Claim]:
+    """Return the claims to try: each on a violation, and for a fix that only spares a cost, those on rows that are played anyway or one."""
+    claims = [
+        Claim(fix, seen, symptom)
+        for seen in rows
+        for symptom in seen.list_symptoms()
+        for fix in symptom.fixes
+        if seen.row.failure != EPISODES and (symptom.fails or fix in seen.row.cures)
+    ]
+    chosen = [claim for claim in claims if claim.symptom.fails]
+    for action in dict.fromkeys(claim.fix.action for claim in claims):
+        if not any(claim.fix.action == action for claim in chosen):
+            own, played = [claim for claim in claims if claim.fix.action == action], {claim.seen.name for claim in chosen}
+            chosen += [claim for claim in own if claim.seen.name in played] or own[:1]
+    return chosen
+
+
+def prove(action: str, claims: Sequence[Claim], trial: Trial, tried: Collection[str], names_services: bool) -> Proof:
+    """Return what a trial with the fixes `tried`, which has done no harm, shows about the claims of one of them."""
+    rows_by_finding: dict[tuple[Effect, str], list[str]] = {}
+    for claim in claims:
+        tries = [_judge(claim, after, tried) for after in trial.select(claim.seen.name)]
+        finding = min(tries, default=(Effect.NOT_PLAYED, f"not played, since {trial.explain_absence(claim.seen.name)}"))
+        row = claim.seen.row
+        rows_by_finding.setdefault(finding, []).append(f"{row.failure} in {row.service}" if names_services else row.failure)
+    says = [f"{', '.join(dict.fromkeys(rows))}: {sentence}" for (_, sentence), rows in sorted(rows_by_finding.items())]
+    effects = {effect for effect, _ in rows_by_finding}
+    outcome = _name_outcome(effects)
+    has_failed = Effect.CAUSE_REMAINS in effects or effects == {Effect.SYMPTOM_REMAINS}
+    return Proof(action, outcome, says or [NO_ROW], is_withdrawn=outcome == "not cured" and has_failed)
+
+
+def _name_outcome(effects: Collection[Effect]) -> Outcome:
+    is_any_uncured = any(effect <= Effect.OTHER_CAUSE for effect in effects)
+    if Effect.CURED in effects:
+        return "partly cured" if is_any_uncured else "cured"
+    if is_any_uncured:
+        return "not cured"
+    return "unproven" if Effect.UNDECIDED in effects else "not tried"
+
+
+def _judge(claim: Claim, after: SeenRow, tried: Collection[str]) -> tuple[Effect, str]:
+    """Return what one try of its row shows about a claim, and the evidence as a clause."""
+    symptoms = after.list_symptoms()
+    named = [fix for symptom in symptoms for fix in symptom.fixes if fix.action == claim.fix.action]
+    alike = [symptom for symptom in symptoms if symptom.harm is claim.symptom.harm and (symptom.fails or not claim.symptom.fails)]
+    if after.row.valid == "unknown":
+        return Effect.UNDECIDED, _describe_doubt(after)
+    if named:
+        happened = f"; {label_nodes(alike[0].says, after.own.names)}" if alike else ""
+        return Effect.CAUSE_REMAINS, f"the cause remains ({label_nodes(named[0].says, after.own.names)}){happened}"
+    if alike:
+        return _judge_recurrence(claim, alike[0], after, tried)
+    if why := _explain_weak_evidence(claim, after):
+        return Effect.UNDECIDED, why
+    if after.row.valid is False:
+        return Effect.CURED, "what it explains is gone, but the row still fails for another reason"
+    return Effect.CURED, "valid now" if claim.symptom.fails else "that cost is gone"
+
+
+def _judge_recurrence(claim: Claim, symptom: Symptom, after: SeenRow, tried: Collection[str]) -> tuple[Effect, str]:
+    says = label_nodes(symptom.says, after.own.names)
+    if after.was_overloaded and symptom.harm in TIMED_HARMS:
+        return Effect.UNDECIDED, f"on an overloaded machine, {says}"
+    if others := symptom.fixes or [fix for fix in claim.symptom.fixes if fix.action not in tried]:
+        return Effect.OTHER_CAUSE, f"another cause remains ({label_nodes(others[0].says, after.own.names)}); {says}"
+    return Effect.SYMPTOM_REMAINS, f"even with it, {says}"
+
+
+def _explain_weak_evidence(claim: Claim, after: SeenRow) -> str:
+    """Return why a row without the symptom might have missed it, or ""."""
+    before = claim.seen
+    if after.row.reasons:
+        return _describe_doubt(after)
+    if claim.symptom.harm is not Harm.LOSS:
+        return ""
+    if after.row.lost is None:
+        return "it is not known whether writes were lost"
+    if claim.fix.mechanism in TAKEOVER_MECHANISMS and before.row.new_primary and not after.row.new_primary:
+        return "the loss came with a failover, and this time there was none"
+    if before.row.lost and before.row.lost < MIN_SURE_LOSS and not has_lost_first_writes(before.own):
+        return f"the loss did not recur, but one of only {format_count(before.row.lost, 'write')} is a matter of chance"
+    return ""
+
+
+def _describe_doubt(seen: SeenRow) -> str:
+    return label_nodes(f"undecided: {'; '.join(reason.headline for reason in seen.row.reasons[:1])}", seen.own.names)
+
+
+def find_damage(trial: Trial, before: Sequence[SeenRow], wanted: Sequence[RowName], needs_dump: bool) -> Damage | None:
+    """Return the first harm that a trial of the `wanted` rows has done. If its override `needs_dump`, it has announced a loss."""
+    for after in trial.rows:
+        is_applying = after.row.failure == APPLY
+        for symptom in _list_harms_of_applying(after, needs_dump) if is_applying else _list_new_harms(after, before):
+            if not (after.was_overloaded and symptom.harm in TIMED_HARMS):
+                occasion = "when it is applied" if is_applying else f"{after.row.failure} fails in a new way"
+                return Damage(f"{occasion}: {symptom.says}", (after.name,))
+    return Damage(f"a fresh copy does not start with it: {trial.failed_start}", tuple(wanted[:1])) if trial.failed_start else None
+
+
+def _list_harms_of_applying(after: SeenRow, needs_dump: bool) -> Iterator[Symptom]:
+    """Downtime is none, whatever the user's limit is."""
+    harms = (Harm.BROKEN_NODE,) if needs_dump else (Harm.BROKEN_NODE, Harm.LOSS)
+    return (symptom for symptom in after.list_symptoms() if symptom.fails and (symptom.harm in harms or LOGIN_REMOVED in symptom.types))
+
+
+def _list_new_harms(after: SeenRow, before: Sequence[SeenRow]) -> Iterator[Symptom]:
+    """Yield the violations that the row could have shown before and did not, unless the project has had their cause all along."""
+    earlier = [seen for seen in before if seen.name == after.name]
+    if any(seen.row.reasons for seen in earlier):
+        return
+    old_harms = {symptom.harm for seen in earlier for symptom in seen.list_symptoms()}
+    old_causes = {fix.action for seen in before for symptom in seen.list_symptoms() for fix in symptom.fixes}
+    for symptom in after.list_symptoms():
+        if symptom.fails and symptom.harm not in old_harms and old_causes.isdisjoint(fix.action for fix in symptom.fixes):
+            yield symptom

@@ -1,0 +1,145 @@
+"""After its table, the bare command tries its own fixes, and withdraws those that fail or harm."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.verdicts.fixes import Change
+from splitbrain.harness.experiments.assessment import rehearsal
+from splitbrain.harness.experiments.assessment.player import Player
+from splitbrain.harness.experiments.assessment.stage import Stage
+from splitbrain.harness.run.overrides import writing
+from splitbrain.harness.run.overrides.draft import Draft, EditedFix
+from testkit.simulation.applying import EFFECT_KEY, ERASES, KEEPS
+from testkit.simulation.clock import VirtualClock
+from testkit.simulation.cluster import STORE_KEY
+from testkit.simulation.running import RATE, run, write_system
+from testkit.simulation.stores import Store
+from testkit.simulation.target import ASYNCHRONOUS, UNSYNCED
+
+pytestmark = pytest.mark.costly
+SYNC, WAIT = UNSYNCED.action, ASYNCHRONOUS.action
+UNSYNCED_SERVER, TWO_FLAWS = Store(nodes=1, syncs=False), Store(syncs=False, waits_for_replicas=False)
+POWER_CUT = "assess,default,power-cut"  # as in the bare command, the episodes are wanted
+BOTH_ROWS = f"{POWER_CUT},primary-isolation"
+
+
+@pytest.fixture
+def written(monkeypatch):
+    """By a fix's action: the switches that the override really sets for it, and what applying it does to old data."""
+    written = {SYNC: {"syncs": True}, WAIT: {"waits_for_replicas": True}}
+
+    def make_draft(_folder, _project, _storage, fixes):
+        switches = {name: value for fix in fixes for name, value in written[fix.action].items()}
+        effect = switches.pop(EFFECT_KEY, KEEPS)
+        return Draft(json.dumps({EFFECT_KEY: effect, STORE_KEY: switches}), [], [], "")
+
+    monkeypatch.setattr(writing, "Project", lambda source, _: SimpleNamespace(source=source))
+    monkeypatch.setattr(writing, "_edit", lambda fix, _: EditedFix(fix.action, Change(), []))
+    monkeypatch.setattr(writing, "make_draft", make_draft)
+    return written
+
+
+def read_outcomes(assessment):
+    return {proof.action: (proof.outcome, proof.is_withdrawn) for proof in assessment.results.assessed.override.rehearsal.proofs}
+
+
+def read_switches(assessment):
+    file = assessment.folder / "fix.yaml"
+    return json.loads(file.read_text())[STORE_KEY] if file.exists() else None
+
+
+def test_a_fix_that_cures_stays_and_the_verdict_too(tmp_path, written, capsys):
+    assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", f"{POWER_CUT},primary-kill")
+    assert (read_outcomes(assessment), read_switches(assessment)) == ({SYNC: ("cured", False)}, {"syncs": True})
+    assert (assessment.exit_code, assessment.results.valid, assessment.rows["power-cut"].valid) == (1, False, False)
+    assert assessment.printed.index("INVALID") < assessment.printed.index("rehearsing") < assessment.printed.index("cured")
+    override = assessment.results.assessed.override
+    (trial,) = override.rehearsal.runs
+    assert [row.failure for row in sb.check(assessment.folder / trial).results.assessment] == ["apply", "power-cut"]
+    assert sb.check(assessment.folder).results.assessed.override == override
+    main(["show", str(assessment.folder)])
+    assert "cured" in capsys.readouterr().out
+    assert "cured" in (assessment.folder / "report.md").read_text()
+
+
+def test_a_fix_without_effect_is_withdrawn_and_the_other_stays(tmp_path, written):
+    written[SYNC] = {}
+    assessment = run(tmp_path, TWO_FLAWS, "--nemesis", BOTH_ROWS)
+    assert read_outcomes(assessment) == {WAIT: ("partly cured", False), SYNC: ("not cured", True)}  # the power cut needs both
+    assert assessment.results.assessed.override.applied == [WAIT]
+
+
+@pytest.mark.parametrize(("harmful", "sound"), [(SYNC, WAIT), (WAIT, SYNC)])
+def test_only_the_fix_that_harms_is_withdrawn(tmp_path, written, harmful, sound):
+    written[harmful][EFFECT_KEY] = ERASES
+    assessment = run(tmp_path, TWO_FLAWS, "--nemesis", BOTH_ROWS)
+    outcomes = read_outcomes(assessment)
+    assert (outcomes[harmful], outcomes[sound][1], assessment.exit_code) == (("harms", True), False, 1)
+    assert read_switches(assessment) == written[sound]
+
+
+def test_a_fix_that_breaks_its_row_in_a_new_way_harms(tmp_path, written):
+    written[SYNC]["rejoins"] = False
+    assessment = run(tmp_path, Store(syncs=False), "--nemesis", POWER_CUT)
+    assert (read_outcomes(assessment), read_switches(assessment)) == ({SYNC: ("harms", True)}, None)
+    assert not assessment.results.assessed.override.command
+
+
+def test_a_fix_with_which_no_fresh_copy_starts_harms(tmp_path, written, monkeypatch):
+    def fail(_):
+        raise SetupError("its first start fails")
+
+    monkeypatch.setattr(Stage, "apply_change", fail)
+    assert read_outcomes(run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)) == {SYNC: ("harms", True)}
+
+
+def test_without_the_time_to_find_the_culprit_no_suspect_stays(tmp_path, written, monkeypatch):
+    written[SYNC][EFFECT_KEY] = ERASES
+    ends = iter([""])
+    monkeypatch.setattr(rehearsal._Rehearser, "_explain_end", lambda _: next(ends, rehearsal.NO_TIME))
+    assessment = run(tmp_path, TWO_FLAWS, "--nemesis", BOTH_ROWS)
+    assert (set(read_outcomes(assessment).values()), read_switches(assessment)) == ({("unproven", True)}, None)
+
+
+def test_no_row_begins_after_the_time_of_the_episodes(tmp_path, written, monkeypatch):
+    monkeypatch.setattr(rehearsal, "defaults", SimpleNamespace(ROUND_LIMIT=defaults.ROUND_LIMIT / 1000))
+    assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)
+    assert (read_outcomes(assessment), read_switches(assessment)) == ({SYNC: ("not tried", False)}, {"syncs": True})
+    assert rehearsal.NO_TIME in " ".join(assessment.printed.split())
+
+
+def test_ctrl_c_only_ends_the_rehearsal(tmp_path, written, monkeypatch):
+    def play_row(player, attempt, original=Player.play_row):
+        played.append(attempt.part.failure)
+        if len(played) == 3:
+            raise KeyboardInterrupt
+        original(player, attempt)
+
+    played = []
+    monkeypatch.setattr(Player, "play_row", play_row)
+    assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)
+    assert (played, assessment.exit_code, assessment.results.cut_short) == (["power-cut", "apply", "power-cut"], 1, "")
+    assert (read_outcomes(assessment), read_switches(assessment)) == ({SYNC: ("not tried", False)}, {"syncs": True})
+
+
+def test_json_is_one_document_with_the_outcome(tmp_path, written, capfd):
+    words = ["--nemesis", POWER_CUT, "--store", str(tmp_path / "store"), "--rate", str(RATE), "--json"]
+    with clock.use(VirtualClock()):
+        assert main(["run", *write_system(tmp_path, UNSYNCED_SERVER), *words]) == 1
+    (proof,) = json.loads(capfd.readouterr().out)["assessed"]["override"]["rehearsal"]["proofs"]
+    assert proof["outcome"] == "cured"
+    assert "<dt>cured" in (tmp_path / "store/latest/report.html").read_text().lower()
+
+
+@pytest.mark.parametrize("words", [["--nemesis", "assess,power-cut"], ["--nemesis", POWER_CUT, "--stop-on-anomaly"]])
+def test_it_can_be_omitted(tmp_path, written, words):
+    assessment = run(tmp_path, UNSYNCED_SERVER, *words)
+    assert (assessment.results.assessed.override.rehearsal, read_switches(assessment)) == (None, {"syncs": True})
+    assert not (assessment.folder / rehearsal.REHEARSALS_FOLDER).exists()
