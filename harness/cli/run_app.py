@@ -102,7 +102,7 @@ TIME_LIMIT_HELP = (
 RUN_HELP = """Test what each failure costs a system, and how to fix it.
 
 Beside a Compose file, plain `run` plays an assessment on a disposable copy: a stop, a kill, a partition, a full disk, a power cut and
-other failures, one at a time. It prints a table with the downtime and the lost writes of each, and writes the fixes to fix.yaml.
+other failures, one at a time. It prints a table with the downtime and the lost writes of each, writes fixes to fix.yaml, and tries them.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown.
 

@@ -112,7 +112,7 @@ def request_trial(request: Request, file: Path | None, client_options: Sequence[
         keep=False,
         keep_data=False,
     )
-    return replace(request, plan=plan, only_rows=frozenset(rows), known_absent=frozenset())
+    return replace(request, plan=plan, only_rows=frozenset(rows), known_absent=frozenset(), known_fronts=None)
 
 
 def play_trial(request: Request, folder: Path, first: Logbook, explain_end: Callable[[Trial], str]) -> Trial:

@@ -83,6 +83,17 @@ def test_ctrl_c_gives_the_rows_so_far(tmp_path):
     assert [(row["failure"], row["valid"]) for row in read_rows(tmp_path)] == [("primary-stop", True)]
 
 
+def test_the_fix_for_a_loss_is_seen_to_cure_it(tmp_path):
+    unsynced = ["redis-server", "--dir", "/data", "--appendonly", "yes", "--appendfsync", "no", "--protected-mode", "no"]
+    db = {"image": prepare_image(), "command": unsynced, "volumes": ["data:/data"], "restart": "unless-stopped"}
+    write_compose(tmp_path, {"db": db}, volumes={"data": {}})
+    with assert_nothing_remains():
+        done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,default,power-cut", "--json")
+    proofs = json.loads(done.stdout)["assessed"]["override"]["rehearsal"]["proofs"]
+    assert (done.returncode, [proof["outcome"] for proof in proofs]) == (1, ["cured"])
+    assert "always" in (tmp_path / "store/latest/fix.yaml").read_text()
+
+
 def test_a_row_goes_through_a_proxy(tmp_path):
     done = run_splitbrain(tmp_path, "run", "--compose", PATRONI, "--via", "haproxy", "--nemesis", "assess,replica-restart,primary-stop")
     restart, stop = read_rows(tmp_path)
