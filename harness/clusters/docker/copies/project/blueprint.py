@@ -30,7 +30,7 @@ class Blueprint:
     data_services  those that seem to be a store or a part of one
     folder_owners  those that alone mount the data folder of a well-known server
     original_tags  service with a build -> the tags that its image may have in the original
-    gaps           what the copy lacks, each as a clause, since that may explain a failed start
+    gaps           what the copy lacks, or its servers share, each as a clause, since that may explain a failed start
     """
 
     id: str

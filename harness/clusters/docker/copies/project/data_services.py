@@ -63,6 +63,17 @@ def owns_server_folder(services: Model, name: str) -> bool:
     return any(map(SERVER_FOLDER.fullmatch, _list_own_targets(services, name)))
 
 
+def describe_common_data_mounts(services: Model, data_services: Collection[str]) -> list[str]:
+    """Return a clause for each data folder that several data services of one image mount. Most servers then refuse to start."""
+    sharers: dict[tuple[str, str, str], list[str]] = {}  # by image, source and mount point
+    for name in data_services:
+        for mount in _list_writable_mounts(services[name]):
+            if mount.get("source") and DATA_PATH.search(mount["target"]):
+                source = posixpath.join(mount["source"], mount.get("volume", {}).get("subpath", ""))
+                sharers.setdefault((str(identify_image(services[name])), source, mount["target"]), []).append(name)
+    return [f"{', '.join(names)} share one folder at {point}, as in your file" for (_, _, point), names in sharers.items() if names[1:]]
+
+
 def _is_known_store(name: str, service: Model) -> bool:
     if _read_program(service) in DATABASE_PROGRAMS:
         return True

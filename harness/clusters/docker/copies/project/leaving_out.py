@@ -8,7 +8,12 @@ from fnmatch import fnmatchcase
 
 from splitbrain.harness.clusters.docker.compose.model import Model, list_needed_services
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint, Obstacle
-from splitbrain.harness.clusters.docker.copies.project.data_services import list_data_services, may_be_store, owns_server_folder
+from splitbrain.harness.clusters.docker.copies.project.data_services import (
+    describe_common_data_mounts,
+    list_data_services,
+    may_be_store,
+    owns_server_folder,
+)
 from splitbrain.harness.core.errors import UsageError
 
 ALL_SERVICES = ("*",)
@@ -24,6 +29,7 @@ class Omissions:
         self._services: Model = blueprint.model["services"]
         blueprint.data_services = list_data_services(self._services)
         blueprint.folder_owners = [name for name in self._services if owns_server_folder(self._services, name)]
+        blueprint.gaps += describe_common_data_mounts(self._services, blueprint.data_services)
         self._holders = [name for name in self._services if may_be_store(self._services, name, blueprint.data_services)]
 
     def leave_out_named(self, without: Collection[str]) -> None:

@@ -38,3 +38,10 @@ def test_a_bind_mount(tmp_path, mode, differs):
 def test_an_original_that_exists_and_a_volume_that_only_the_copy_has():
     assert list(list_storage_differences({"services": {"db": {}}}, has_original=True)) == ["db"]
     assert list(Copy("abc123", "sb", "", disks={"added": {"db": {"/archive": []}, "other": {}}}).differences) == ["db"]
+
+
+@pytest.mark.parametrize(("image", "volume", "is_named"), [("mariadb", "a", True), ("mariadb", "b", False), ("mysql-backup", "a", False)])
+def test_servers_that_mount_one_data_folder_are_named_if_the_start_fails(image, volume, is_named):
+    first, second = {"image": "mariadb", "volumes": ["a:/var/lib/mysql:rw"]}, {"image": image, "volumes": [f"{volume}:/var/lib/mysql:rw"]}
+    blueprint = isolate({"first": first, "second": second}, volumes={"a": {"name": "a"}, "b": {"name": "b"}})
+    assert ["first, second" in gap for gap in blueprint.gaps] == ([True] if is_named else [])
