@@ -38,7 +38,10 @@ class ComposeDown(Fault):
     impact: ClassVar = Impact(state="down", crashes=True, disk="removed")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "`docker compose down`, and `up` when the fault ends (only on a copy)"
-    options: ClassVar = {"apply": Option(False, "instead of `down`, let `up` apply the override of --apply")}
+    options: ClassVar = {
+        "apply": Option(False, "instead of `down`, let `up` apply the override of --apply"),
+        "with_stopped": Option(False, "begin while another fault keeps nodes stopped, and keep them down until `up`"),
+    }
     everywhere: ClassVar[bool] = True
     extra_heal_s: ClassVar[float] = 3 * STEP_LIMIT_S  # for `up`, the jobs and the set-up
 
@@ -63,7 +66,11 @@ class ComposeDown(Fault):
         cluster = view.running.cluster if view.running is not None else None
         if cluster is None or cluster.recreator is None:
             return Outcome("skipped", "it needs a copy of a Compose project: --compose FILE")
-        if active := await plane.traces():
+        if params.get("with_stopped"):
+            if not (stopped := sorted(view.stopped())):
+                return Outcome("skipped", "no other fault keeps a node stopped")
+            await plane.kill(token, stopped)  # the other fault's heal then leaves them down
+        elif active := await plane.traces():
             return Outcome("skipped", f"it would end another fault early: {active[0]}")
         if not params.get("apply"):
             return await proved(plane, token, await cluster.recreator.take_down(token))

@@ -113,7 +113,8 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "replica-divergence": "replicas hold different data",
     # runs
     "not-recovered": "a node or an operation did not recover after all faults were healed",
-    "stays-down": "Docker would not start a needed service again after a reboot",
+    "stays-down": "a needed service does not come back by itself after a reboot or a restart",
+    "erases-data": "a node empties its data folder when it starts, even if the primary is away",
     "step-failed": "a step of the applied override failed",
     "chore-failed": "a healthy server fails at its background work, such as archiving or saving",
     "login-removed": "after the change, a server no longer demands a password",

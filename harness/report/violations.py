@@ -29,6 +29,7 @@ SEARCH_TYPES = frozenset({"nonlinearizable", "nonsequential", "nonserializable",
 STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about stale reads, if these are not allowed
 # These types break no consistency model. They come after all others, in this order.
 RECOVERY_TYPES = (
+    "erases-data",
     "not-recovered",
     "stays-down",
     "step-failed",

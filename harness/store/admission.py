@@ -25,6 +25,7 @@ class Admission(msgspec.Struct, frozen=True):
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
     has_restart_policy  Docker restarts its primary after a crash; without a primary, each data node
+    former_primary      the container that led a copy at first, if an earlier row has replaced it
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     replicas            that of the survey
@@ -48,6 +49,7 @@ class Admission(msgspec.Struct, frozen=True):
     fails_over: bool = True
     topology: Topology | None = None
     has_restart_policy: bool = False
+    former_primary: str = ""
     roles: tuple[str, ...] = ()
     without_data: tuple[str, ...] = ()
     controller: str = ""

@@ -49,6 +49,7 @@ class PatroniDaemon(ServerProgram):
     """Patroni, whose file has its login and its store."""
 
     name = "patroni"
+    rollback_advice = "Set `check_timeline: true` or `synchronous_mode: true` with `patronictl edit-config`, and keep etcd in a volume"
     default_folders: ClassVar[Mapping[str, str]] = {"patroni": DATA_FOLDER}
 
     def find_config(self, argv: Sequence[str]) -> str | None:

@@ -39,6 +39,10 @@ class RedisServer(ServerProgram):
     joining_tools = ("redis-cli", "valkey-cli")
     bitnami_apps = ("redis", "redis-cluster", "valkey", "valkey-cluster")
     address_advice: ClassVar[Mapping[str, str]] = {"sentinel": SENTINEL_NAMES}
+    rollback_advice = (
+        "Keep the configuration files of the servers and of the Sentinels in volumes, write each only if it is missing, "
+        "and put `replicaof` into the file instead of the command, so that a failover outlasts a restart"
+    )
     step_login = StepLogin("redis", REDIS_USER, REDIS_PASSWORD, ("NOAUTH", "WRONGPASS", "AUTH failed"))
 
     def read_login_files(self, container: Container, argv: Sequence[str], read: ReadText) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import shutil
 import tempfile
-from collections.abc import AsyncIterator, Collection, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from splitbrain.harness.core.decisions.overload import CPU, WINDOW_S
 from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.events.projects import RestartPolicies
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Completed, Status
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
 from splitbrain.harness.core.protocols.site import Node
@@ -29,7 +29,7 @@ from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address
 from testkit.simulation.applying import SimulatedApplier
 from testkit.simulation.faults import SimulatedFaults
-from testkit.simulation.recreation import SimulatedRecreator
+from testkit.simulation.recreation import DATA_FOLDER, SimulatedRecreator
 from testkit.simulation.restarts import SimulatedRestarter
 from testkit.simulation.servers import DOWN, Server
 from testkit.simulation.stores import CRASH_LINE, STUCK_LINE, Mishap, Store
@@ -131,7 +131,20 @@ class SimulatedCluster(ClusterDefaults):
         return Status(running=not self.world.conditions.has(DOWN, node))
 
     async def read_containers(self) -> Mapping[str, Container]:
-        return Project(self.world).seen
+        return {node: msgspec.structs.replace(each, data_folders=(DATA_FOLDER,)) for node, each in Project(self.world).seen.items()}
+
+    async def put(self, node: str, path: str, content: bytes) -> None:
+        self.world.servers[node].files.add(path)
+
+    async def get(self, node: str, path: str) -> bytes:
+        if path not in self.world.servers[node].files:
+            raise FileNotFoundError(path)
+        return b""
+
+    async def exec(self, node: str, argv: Sequence[str]) -> Completed:
+        assert argv[0] == "rm", "a node has no other program"
+        self.world.servers[node].files.difference_update(argv[1:])
+        return Completed(0, "", "")
 
     def describe(self) -> ClusterDescribed:
         return ClusterDescribed(self.name, "simulated", endpoints={}, networks=[])

@@ -49,6 +49,8 @@ def compare_verdict(run: Run, truth: Truth) -> Iterator[str]:
     expected = {kind for kind, is_true in (("lost-write", truth.lost), ("not-recovered", truth.stuck)) if is_true}
     if truth.left_down:
         expected.add("stays-down")
+    if truth.emptied:
+        expected.add("erases-data")
     if set(run.results.broken) - {"stale-read"} != expected:
         yield f"it is {run.results.label} ({run.results.counts}), with {len(truth.lost)} lost writes and the stuck nodes {truth.stuck}"
 

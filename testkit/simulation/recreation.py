@@ -29,6 +29,8 @@ class SimulatedRecreator:
             for shard in world.shards:
                 for server in shard.servers:
                     shard.erase(server, token)
+        for shard in () if store.remembers_primary else world.shards:
+            shard.forget_roles(token)
         services = {server.service: _describe_storage(store) for shard in world.shards for server in shard.servers}
         self._emit(ProjectDown(ProjectStorage(services)))
         return evidence

@@ -17,6 +17,7 @@ class Shard:
         self.servers, self._store, self._controller, self._conditions = servers, store, controller, conditions
         self._disturbed_at: dict[str, float] = {}  # fault -> when it last acted on these servers
         self._election_causes: dict[int, frozenset[str]] = {}  # term -> the faults that led to it
+        self._reset_by: str | None = None  # the fault after which the first server is going to lead again
         self._appoint(servers[0], servers, ())
 
     def list_primaries(self) -> list[Server]:
@@ -77,8 +78,13 @@ class Shard:
         self._replace_log(server, server.log[: server.synced], frozenset({fault}))
 
     def erase(self, server: Server, fault: str) -> None:
-        """Drop all writes of a server."""
+        """Drop all writes and files of a server."""
+        server.files.clear()
         self._replace_log(server, [], frozenset({fault}))
+
+    def forget_roles(self, fault: str) -> None:
+        """Let the first server lead as soon as it has started."""
+        self._reset_by = fault
 
     def replace_primary(self, faults: Iterable[str]) -> None:
         """Appoint a follower, without a vote and without regard to the primary."""
@@ -88,6 +94,9 @@ class Shard:
 
     def tick(self, tick_s: float) -> None:
         """Let the servers do their periodic work."""
+        if self._reset_by is not None and self._conditions.is_awake(self.servers[0]):
+            self._appoint(self.servers[0], self.servers, [self._reset_by])
+            self._reset_by = None
         for primary in self._list_working_primaries():
             self._check_role(primary, tick_s)
         for primary in self._list_working_primaries():

@@ -6,8 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.projects import Booted
+from splitbrain.harness.core.events.recovery import RestartedMeanwhile
 from splitbrain.harness.core.protocols.restarts import Sighting
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.records.restarts import Boot, Host, HostedContainer, RestartPolicy
 from testkit.simulation.servers import DOWN, Effect
 from testkit.simulation.world import World
@@ -49,6 +51,18 @@ class SimulatedRestarter:
     async def observe(self, names: Sequence[str]) -> Mapping[str, Sighting]:
         self._world.advance()
         return {name: self._describe(name) for name in names}
+
+    async def restart(self, token: str, names: Sequence[str]) -> None:
+        self._world.advance()
+        servers = [self._servers[name] for name in names if name in self._servers]
+        for server in servers:
+            if (shard := self._world.find_shard(server)) is not None:
+                shard.shut_down(server)
+        self._world.inject(token, Effect(DOWN, frozenset(server.name for server in servers)))
+        self._world.lift(token)
+
+    def record_restarts(self, restarts: Restarts) -> None:
+        self._emit(RestartedMeanwhile(restarts))
 
     async def crash(self, token: str, name: str) -> str:
         self._world.advance()

@@ -30,6 +30,7 @@ class Write:
 class Server:
     """One node. Times are those of the clock.
 
+    files      the paths of the files that a run has put into its data folder
     synced     how many writes of its log are on its disk
     term       the latest election that it knows of
     log_term   that of the primary from which it has its log
@@ -46,6 +47,7 @@ class Server:
     name: str
     service: str
     log: list[Write] = field(default_factory=list)
+    files: set[str] = field(default_factory=set)
     synced: int = 0
     term: int = 0
     log_term: int = 0

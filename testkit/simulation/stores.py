@@ -41,6 +41,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     admits         what the controller then reports: a "setting", a "refusal" that protects data, "nothing", or "silence"
     election_delay_s  how much longer than usual an election takes, as the controller knows
     rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
+    keeps_data     a follower starts with the data that it had; otherwise it empties its folder first
+    remembers_primary  a failover outlasts `down` and `up`; otherwise the first server then leads again, whatever it has missed
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
     mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
@@ -79,6 +81,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     admits: str = "setting"
     election_delay_s: float = 0.0
     rejoins: bool = True
+    keeps_data: bool = True
+    remembers_primary: bool = True
     keeps_log: bool = True
     resyncs: bool = True
     mounts_data: bool = True

@@ -49,6 +49,7 @@ class Truth(msgspec.Struct):
     read_ages  for each answered read but the samples: how long before it the oldest write that it missed was acknowledged, or 0.
                Lost writes do not count
     left_down  the nodes whose restart policy did not start them after a reboot
+    emptied    the nodes that erased their data while their shard had no primary to copy it from
     crashed    the nodes in which a process crashed without a fault
     """
 
@@ -61,6 +62,7 @@ class Truth(msgspec.Struct):
     stuck: list[str] = []
     read_ages: list[float] = []
     left_down: list[str] = []
+    emptied: list[str] = []
     crashed: list[str] = []
 
 

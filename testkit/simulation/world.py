@@ -149,7 +149,7 @@ class World:
             for node in sorted(effect.subjects):
                 self._starting.setdefault(node, []).append(fault)
                 if not self.conditions.has(DOWN, node):
-                    self._start(self.servers[node])
+                    self._start(self.servers[node], fault)
         if effect is not None and self._isolates_controller(effect) and not self.store.trusts_primary:
             self.replacement = self.conditions.now + self.store.hesitation_s, fault
             self._replace_primaries_if_due()
@@ -173,9 +173,12 @@ class World:
             if not self.store.steady_timers:
                 self.servers[node].wakes_at = self.conditions.now + offset_s
 
-    def _start(self, server: Server) -> None:
+    def _start(self, server: Server, fault: str) -> None:
         is_follower = server is not self.controller and server.name not in self._led_before
         self._led_before.discard(server.name)
+        if is_follower and not self.store.keeps_data and (shard := self.find_shard(server)) is not None:
+            shard.erase(server, fault)
+            self._truth.emptied += [] if shard.list_primaries() else [server.name]
         server.is_stuck = server.is_stuck or (is_follower and not self.store.rejoins)
         if not server.is_stuck:
             server.serves_at = self._find_tick_after(self.conditions.now + START_S)

@@ -4,7 +4,8 @@ from functools import cache
 
 import pytest
 
-from splitbrain.harness.core.failures import FAILURES
+from splitbrain.harness.check.assessed_row import find_main_cost
+from splitbrain.harness.core.failures import FAILURES, find_failure
 from testkit.simulation.comparison import ROUNDING_S, list_mismatches
 from testkit.simulation.running import RATE, assess
 from testkit.simulation.stores import START_S, STUCK_LINE, Store
@@ -25,6 +26,8 @@ FAILED_OVER = Store(waits_for_replicas=False, syncs=False)
 HASTY_CONTROLLER = Store(controller=True, waits_for_replicas=False, trusts_primary=False)
 SLEEPER = Store(waits_for_replicas=False, steady_timers=False)
 HEEDLESS = Store(checks_space=False)
+SELF_ERASING = Store(nodes=2, fails_over=False, keeps_data=False)
+FIXED_ROLES = Store(remembers_primary=False)
 NEMESES = {
     FORGETFUL: "assess,replica-absence",
     MISPLACED_VOLUME: "assess,recreate",
@@ -38,6 +41,8 @@ NEMESES = {
     SLEEPER: "assess,clock-step",
     HEEDLESS: "assess,disk-full",
     UNFENCED: "assess,primary-freeze",
+    SELF_ERASING: "assess,restart-while-away",
+    FIXED_ROLES: "assess,restart-after-failover",
 }
 
 FAILING = {
@@ -56,6 +61,8 @@ FAILING = {
     "disk-full": HEEDLESS,
     "power-cut": CARELESS,
     "recreate": MISPLACED_VOLUME,
+    "restart-while-away": SELF_ERASING,
+    "restart-after-failover": FIXED_ROLES,
 }
 
 
@@ -75,16 +82,19 @@ def assert_row_is_true(assessment, failure):
     row, part = assessment.rows[failure], assessment.get_part(failure)
     truth = part.truth
     assert list_mismatches(part) == []
-    assert row.valid is not bool(truth.lost or truth.stuck or truth.left_down)
+    assert row.valid is not bool(truth.lost or truth.stuck or truth.left_down or truth.emptied)
     assert row.lost == len(truth.lost)
     assert row.not_recovered == [part.results.names[node] for node in truth.stuck]
-    (cost,) = [cost for cost in part.results.availability if cost.ops]
+    cost = find_main_cost(part.results)
     true_down_s = max((outage.to_s - outage.from_s for outage in truth.outages), default=0.0)
     assert row.writes_down_s == pytest.approx(true_down_s, abs=cost.writes.precision_s + ROUNDING_S)
     assert cost.writes.precision_s < 0.5, "a vague figure would fit any truth"
     first_primaries = {term.node for term in truth.terms if term.from_s == 0}
     successors = [part.results.names[term.node] for term in truth.terms if term.node not in first_primaries]
-    assert row.new_primary == next(iter(successors), "")
+    if find_failure(failure).starts_from is None:
+        assert row.new_primary == next(iter(successors), "")
+    else:  # each of its steps may bring another
+        assert row.new_primary in ([part.results.names[term.node] for term in truth.terms if term.from_s > 0] if successors else [""])
 
 
 def list_failed(assessment):
@@ -171,6 +181,8 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         "primary-freeze",
         "controller-kill",
         "coordinator-down",
+        "restart-while-away",
+        "restart-after-failover",
     }
     assert list_failed(assessment) == ["power-cut"]
     for failure in assessment.rows:

@@ -24,10 +24,12 @@ from splitbrain.harness.check.losses.fault_costs import add_fault_costs
 from splitbrain.harness.check.remedies.addresses import add_address_fixes
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
+from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
 from splitbrain.harness.check.restarts.applied_change import explain_applied_change
 from splitbrain.harness.check.restarts.left_down import add_left_down
 from splitbrain.harness.check.restarts.stays_down import explain_reboots
+from splitbrain.harness.check.restarts.while_away import explain_restarts_meanwhile
 from splitbrain.harness.check.safeguards.doubtful_replies import describe_doubtful_replies
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.results import Results
@@ -53,6 +55,7 @@ def _add_facts(evidence: Evidence, results: Results) -> None:
 def _add_fixes(evidence: Evidence, results: Results) -> None:
     results.fixes = select_fixes(evidence.case, results)
     add_volume_fixes(evidence.events, results)
+    explain_loss_after_failover(evidence.case, _read_own_plan(evidence).target, results)
     add_address_fixes(evidence.events, results)
 
 
@@ -84,6 +87,7 @@ EXPLANATIONS = [
     Explanation("the advice on failovers", lambda evidence, results: add_failover_advice(evidence.case, _read_own_plan(evidence), results)),
     Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
     Explanation("the comparison with the restart policies", _add_restarts),
+    Explanation("the summary of the restarts", lambda evidence, results: explain_restarts_meanwhile(evidence.case, results)),
     Explanation("the summary of the change", lambda evidence, results: explain_applied_change(results, evidence.events)),
     Explanation("the comparison of the logs", lambda evidence, results: add_new_lines(evidence.case, results)),
     Explanation("the comparison with known findings", _add_known_finding),

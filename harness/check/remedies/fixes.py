@@ -31,7 +31,16 @@ from splitbrain.harness.store.results import Results
 MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it must be exceeded
 # These anomalies are not about data.
 AVAILABILITY_TYPES = frozenset(
-    {"outage-too-long", "latency-too-high", "majority-outage", "not-recovered", "unexpected-exit", "stays-down", "no-failover"}
+    {
+        "outage-too-long",
+        "latency-too-high",
+        "majority-outage",
+        "not-recovered",
+        "unexpected-exit",
+        "stays-down",
+        "no-failover",
+        "erases-data",
+    }
 )
 GENERAL_CASES = {"power-cut": "crash", "lone-primary": "failover", "replica-read": "stale-read"}  # of these special mechanisms
 DURABILITY = ("crash", "power-cut", "torn-page")

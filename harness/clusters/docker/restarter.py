@@ -23,8 +23,10 @@ from splitbrain.harness.clusters.docker.project_stop import stop_at_once
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.projects import Booted
+from splitbrain.harness.core.events.recovery import RestartedMeanwhile
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY_ON_COPY, PROCESS_CRASH_EFFECT, Sighting
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.records.restarts import Boot, Host, read_restart_policy
 
 TRACED = "servers that are traced for crash points cannot be started by Docker alone"
@@ -82,6 +84,14 @@ class DockerRestarter:
     async def observe(self, names: Sequence[str]) -> Mapping[str, Sighting]:
         return await asyncio.to_thread(self._observe, names)
 
+    async def restart(self, token: str, names: Sequence[str]) -> None:
+        await asyncio.to_thread(self._note_ports, names)
+        await self.shut_down(token, names)
+        await self.start_by_hand(token, names)
+
+    def record_restarts(self, restarts: Restarts) -> None:
+        self._cluster.spec.emit(RestartedMeanwhile(restarts))
+
     async def crash(self, token: str, name: str) -> str:
         node = self._find_node(name)
         assert node is not None, "only nodes are crashed"
@@ -114,7 +124,7 @@ class DockerRestarter:
     def _note_ports(self, names: Sequence[str]) -> None:
         with self._engine.translate_errors("reading the containers' ports"):
             listening = read_listening_ports(self._engine, self._inspect(names))
-        self._former_ports = {name: {port for port in ports if port < FIRST_RANDOM_PORT} for name, ports in listening.items()}
+        self._former_ports |= {name: {port for port in ports if port < FIRST_RANDOM_PORT} for name, ports in listening.items()}
 
     def _start_at_once(self, names: Sequence[str]) -> dict[str, str]:
         with ThreadPoolExecutor(len(names) or 1, "boot") as pool:

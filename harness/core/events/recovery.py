@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.verdicts.write_doubts import WriteDoubt
 
 
@@ -87,6 +88,14 @@ class Restarted(Event, frozen=True, tag="restarted"):
 
     nodes: list[str]
     of: int
+
+
+class RestartedMeanwhile(Event, frozen=True, tag="restarted-meanwhile"):
+    """Containers were restarted while a node was away, and that node is back."""
+
+    inlined = "restarts"
+
+    restarts: Restarts
 
 
 class RestartRefused(Event, frozen=True, tag="restart-refused"):

@@ -8,6 +8,8 @@ from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
 from splitbrain.harness.core.failures.resources import fill_disk, step_clock
 from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
+from splitbrain.harness.core.failures.sequels import recreate_project, restart_each_kind
+from splitbrain.harness.core.failures.states import FAILED_OVER, NODE_AWAY
 from splitbrain.harness.core.failures.steps import (
     ABSENCE_S,
     RESTART_S,
@@ -159,6 +161,20 @@ FAILURES = (
         loses_unreplaced_by=(),
     ),
     Failure(
+        name="restart-while-away",
+        says="services restart while a node is away",
+        manual="While the primary is stopped, [one container of each other kind restarts](#failures-in-sequence), and so do the proxies.",
+        starts_from=NODE_AWAY,
+        steps=restart_each_kind,
+        needs=(),
+        copy_only="a service could erase its data or stay down, so it needs a copy: --compose FILE",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RECOVERY,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
         name=COORDINATOR_DOWN,
         says="the coordinator is down",
         manual="What chooses the primary is unreachable for longer than its lease: Patroni's etcd, the Sentinels, or Kafka's ZooKeeper.",
@@ -231,6 +247,20 @@ FAILURES = (
         needs=(),
         copy_only="it removes all containers, so it needs a copy: --compose FILE",
         must_be_named=False,
+        spoils_copy=True,
+        expects=Expectation.RETURN,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="restart-after-failover",
+        says="down and up follow a failover",
+        manual="The primary is stopped until another node has accepted writes. [Then come `down` and `up`](#failures-in-sequence).",
+        starts_from=FAILED_OVER,
+        steps=recreate_project,
+        needs=(),
+        copy_only="it removes all containers, so it needs a copy: --compose FILE",
+        must_be_named=True,
         spoils_copy=True,
         expects=Expectation.RETURN,
         loses_by=(),

@@ -13,6 +13,7 @@ from splitbrain.harness.core.verdicts.fixes import Mechanism
 OPENING_REQUESTS, MIN_OPENING_S = 80, 1.0  # before the failure, so that it has writes to lose
 Step = Mapping[str, Any]  # a line of a schedule with a `fault`, and a `for` in seconds
 Need = Callable[[Layout], str]  # returns why a system cannot have the failure, or ""
+FIRST_FAILURE, SEQUEL = "first", "sequel"  # the names of the step that holds a row's state, and of the one whose beginning releases it
 
 
 class Expectation(Enum):
@@ -24,6 +25,29 @@ class Expectation(Enum):
     RESTART = auto()  # Docker brings the node back, and it serves again without anybody's help
     REDEPLOY = auto()  # a node is back too soon for a takeover, and the system serves again
     RECOVERY = auto()  # it may fail over or stop serving, and serves again afterwards
+
+
+class Entry(NamedTuple):
+    """How one system gets into a state: the `step` that holds it, and the keys by which the next step waits until it is reached."""
+
+    step: Step
+    reached: Step
+
+
+class State(NamedTuple):
+    """What a first failure leaves. With `needs_writes`, a row is not played unless the system takes writes in it."""
+
+    enter: Callable[[Layout], Entry]
+    needs: tuple[Need, ...]
+    needs_writes: bool
+
+    def precede(self, steps: Sequence[Step], layout: Layout) -> list[Step]:
+        """Return a row's steps after the one that holds this state. One of them must be named SEQUEL."""
+        entry = self.enter(layout)
+        hold = {**entry.step, "name": FIRST_FAILURE, "until": [f"{SEQUEL} begins", f"{SEQUEL} done"]}
+        if layout.max_outage_s:  # the row keeps the node away on purpose, and the limit is tested on the first failure alone
+            hold["max_outage"] = hold["for"]
+        return [hold, {**entry.reached, **steps[0]}, *steps[1:]]
 
 
 class Design(NamedTuple):
@@ -50,11 +74,12 @@ class Design(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Failure:
-    """One row of the assessment. No field has a default, so that none can be forgotten.
+    """One row of the assessment. Only `starts_from` has a default, so that no other field can be forgotten.
 
     name       stored in plans, results and accept files, so it never changes
     says       the row's words, as a clause; `{primary}` and `{all_lose}` are filled in to suit the system
     manual     its entry in the manual's table, in Markdown
+    starts_from  the state in which its steps begin; None for a healthy system
     steps      what it does. Each step begins when the one before has ended, unless it has a `when` of its own
     needs      when it applies
     copy_only  why it is never played on a running project, or "". The fault gate still decides about the others
@@ -68,6 +93,7 @@ class Failure:
     name: str
     says: str
     manual: str
+    starts_from: State | None = None
     steps: Callable[[Layout], Sequence[Step]]
     needs: tuple[Need, ...]
     copy_only: str
@@ -85,8 +111,11 @@ class Failure:
     def design(self, layout: Layout, rate: float) -> Design:
         """Return the failure as this system has it, under a load of `rate` requests a second."""
         opening_s = max(MIN_OPENING_S, OPENING_REQUESTS / rate)
-        unmet = filter(None, (need(layout) for need in self.needs))
-        return Design(self.describe(layout), _chain_steps(self.steps(layout), opening_s), next(unmet, ""))
+        steps, needs = self.steps(layout), self.needs
+        if self.starts_from is not None:
+            steps, needs = self.starts_from.precede(steps, layout), (*self.starts_from.needs, *needs)
+        unmet = filter(None, (need(layout) for need in needs))
+        return Design(self.describe(layout), _chain_steps(steps, opening_s), next(unmet, ""))
 
 
 def _chain_steps(steps: Sequence[Step], opening_s: float) -> list[Step]:

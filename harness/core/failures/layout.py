@@ -17,6 +17,7 @@ class Layout(NamedTuple):
     has_front   the load goes through another container: an application or a proxy
     without_data  the containers that a selector would take for replicas, although they store nothing of the run's
     has_restart_policy  Docker restarts the primary after a crash
+    former_primary  the container that led this copy at first, if an earlier row has replaced it
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
     no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
@@ -38,6 +39,7 @@ class Layout(NamedTuple):
     no_recycling: str = ""
     has_restart_policy: bool = False
     coordination: Coordination = Coordination()
+    former_primary: str = ""
     may_wait_long: bool = False
     max_outage_s: float = 0.0
     is_unreplicated: bool = False

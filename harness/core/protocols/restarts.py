@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.records.restarts import Boot, Host, RestartPolicy
 
 HOST_RESTART_EFFECT, PROCESS_CRASH_EFFECT = "host-restart", "process-crash"
@@ -58,6 +59,14 @@ class Restarter(Protocol):
 
     async def observe(self, names: Sequence[str]) -> Mapping[str, Sighting]:
         """Return the state of each."""
+        ...
+
+    async def restart(self, token: str, names: Sequence[str]) -> None:
+        """Stop these at once, and start them again, as `docker restart` does."""
+        ...
+
+    def record_restarts(self, restarts: Restarts) -> None:
+        """Emit the event `restarted-meanwhile`."""
         ...
 
     async def crash(self, token: str, name: str) -> str:

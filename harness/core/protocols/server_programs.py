@@ -88,6 +88,7 @@ class ServerProgram:
     unseen_settings  a part of an image's name or a command -> the tool that stores settings there in a form that no target reads
     outside_managers  what may promote its replicas from another container
     address_advice   the role of a node that keeps using a peer's old address -> what to know besides fixed addresses, without a period
+    rollback_advice  how to keep a replaced primary from leading again after `down` and `up`, likewise
     step_login       how the steps of its fixes log in, if they do
     """
 
@@ -104,6 +105,7 @@ class ServerProgram:
     unseen_settings: ClassVar[Mapping[str, str]] = {}
     outside_managers: ClassVar[Sequence[OutsideManager]] = ()
     address_advice: ClassVar[Mapping[str, str]] = {}
+    rollback_advice: ClassVar[str] = ""
     step_login: ClassVar[StepLogin | None] = None
 
     def find_config(self, argv: Sequence[str]) -> str | None:

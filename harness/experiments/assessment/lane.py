@@ -42,9 +42,10 @@ class Begun(NamedTuple):
 
 
 class Played(NamedTuple):
-    """Its row is over, perhaps by an interruption."""
+    """Its row is over, perhaps by an interruption. If it stays although its copy is `unfit`, that suits only the rows in sequence."""
 
     attempt: Attempt
+    unfit: Unfit | None = None
 
 
 class Leaving(NamedTuple):
@@ -163,17 +164,19 @@ def _play_rows(player: Player, connection: Connection) -> None:
     """Play what the command sends. A copy is never replaced here, since the command decides when there is room for a start."""
     if player.unfit is None:
         _tell(connection, Ready())
-    while player.unfit is None and (attempt := _await_order(connection)) is not None:
-        if player.check_fitness(attempt.part.service) is not None:
+    is_usable = player.unfit is None
+    while is_usable and (attempt := _await_order(connection)) is not None:
+        if not player.is_fit_for(attempt.part):
             break
         try:
             player.play_row(attempt)
         except KeyboardInterrupt:
             _tell(connection, Played(attempt))
             raise
-        if player.unfit is not None:  # first, so that it gets no further row
+        is_usable = player.unfit is None or bool(player.failed_over)
+        if not is_usable:  # first, so that it gets no further row
             _tell(connection, Leaving(player.unfit))
-        _tell(connection, Played(attempt))
+        _tell(connection, Played(attempt, player.unfit))
     _tell(connection, Leaving(player.unfit))
 
 

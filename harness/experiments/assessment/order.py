@@ -18,9 +18,18 @@ def spoils_copy(part: Part) -> bool:
     return failure is not None and failure.spoils_copy
 
 
-def choose_next_row(waiting: Sequence[Part]) -> Part:
-    """Return the first row, but those that spoil their copy last: the one with which a copy ends anyway costs no fresh start."""
-    return min(waiting, key=spoils_copy)
+def list_heirs(waiting: Sequence[Part], failed_over: str) -> list[Part]:
+    """Return the rows that can use a copy on which this service has another primary: they would begin by replacing the first one."""
+    failures = ((row, find_failure(row.failure)) for row in waiting if row.service == failed_over)
+    return [row for row, failure in failures if failure is not None and failure.starts_from is not None]
+
+
+def choose_next_row(waiting: Sequence[Part], failed_over: str = "") -> Part:
+    """Return the first row, but those that spoil their copy last: the one with which a copy ends anyway costs no fresh start.
+
+    If the copy is about to be replaced only because the service `failed_over` has another primary, its heirs go first.
+    """
+    return min(list_heirs(waiting, failed_over) or waiting, key=spoils_copy)
 
 
 def is_sequel(row: Part, earlier: Part | None) -> bool:

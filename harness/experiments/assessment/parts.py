@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.jobs.case import read_recorded_case
+from splitbrain.harness.check.timeline.sequences import list_sequels
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.failures.declaration import Design, Failure
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
@@ -60,10 +63,11 @@ def list_row(request: Request, service: str, failure: Failure, decision: Decisio
     return replace(row, not_played=NOT_REACHED, is_missing=True)
 
 
-def set_up_row(decision: Decision, failure: Failure) -> Setup:
-    """Return the run of one failure. Raise UsageError if the user's options do not fit the system."""
+def set_up_row(decision: Decision, failure: Failure, former_primary: str = "") -> Setup:
+    """Return the run of one failure. `former_primary` is as in `Layout`. Raise UsageError if the user's options do not fit the system."""
     request = decision.request
     plan = replace(decision.make_plan(), failure=failure.name, time_limit=IDLE_LIMIT_S, stop_on_anomaly=False, load_style=ROW_LOAD)
+    plan = replace(plan, admission=replace(plan.admission, former_primary=former_primary))
     if not request.plan.workload and not request.plan.workload_options:  # such options are meant for the usual workload
         plan = replace(plan, workload=find_loss_workload(load_target_class(plan.target).workloads) or plan.workload)
     # The limits depend on the failure's steps, and those on the system's layout, which only a set-up can tell.
@@ -105,6 +109,17 @@ def _find_lack_of_disks(design: Design, plan: Plan, system: SystemReport | None)
         return None
     has_no_files = disks["why"] == NO_VOLUME and system is not None and not any(row.data_folders for row in system.nodes)
     return Omission(f"{disks['why']}; {disks['mend']}", "" if has_no_files else "machine", was_tried=True)
+
+
+def find_missed_state(failure: Failure, results: Results, run: Path) -> Omission | None:
+    """Return why a row's run has not reached the state that it starts from; None if it has, or is not valid for another reason."""
+    if failure.starts_from is None or not failure.starts_from.needs_writes or results.valid is not True:
+        return None
+    case = read_recorded_case(run)
+    sequels = list_sequels(case.timeline)
+    if sequels and not sequels[0].count_writes_between(case.timeline, case.context.read_only):
+        return Omission("no other node accepted writes while the primary was away", was_tried=True)
+    return None
 
 
 def find_late_omission(design: Design, plan: Plan, results: Results) -> Omission | None:

@@ -17,10 +17,12 @@ from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.experiments import single_run
+from splitbrain.harness.experiments.assessment.order import list_heirs
 from splitbrain.harness.experiments.assessment.parts import (
     NOT_REACHED,
     Omission,
     find_late_omission,
+    find_missed_state,
     find_omission,
     set_up_episodes,
     set_up_row,
@@ -37,10 +39,14 @@ from splitbrain.harness.store.runs import create_run_folder
 
 
 class Unfit(NamedTuple):
-    """Why no further part can be played on a system as it is. It is routine if that says nothing about the system's health."""
+    """Why no further part can be played on a system as it is. It is routine if that says nothing about the system's health.
+
+    `failed_over` names a service if all is well but that it has another primary. Its rows that start from a failover can still be played.
+    """
 
     why: str
     is_routine: bool = False
+    failed_over: str = ""
 
 
 @dataclass
@@ -96,9 +102,21 @@ class Player:
             self._surveyed.add(name)
         return self.unfit
 
-    def prepare(self, name: str) -> tuple[Service, Decision]:
-        """Return a service in a healthy state, and its decision."""
-        if (unfit := self.check_fitness(name)) is not None:
+    @property
+    def failed_over(self) -> str:
+        """The service whose new primary is all that makes the stage unfit, or ""."""
+        return self.unfit.failed_over if self.unfit is not None else ""
+
+    def is_fit_for(self, row: Part) -> bool:
+        """Return whether this row needs no fresh start."""
+        return self._is_heir(row) or self.check_fitness(row.service) is None
+
+    def _is_heir(self, row: Part) -> bool:
+        return row.service in self._surveyed and bool(list_heirs([row], self.failed_over))
+
+    def prepare(self, name: str, is_heir: bool = False) -> tuple[Service, Decision]:
+        """Return a service in a healthy state, and its decision. An heir takes the copy with the primary that an earlier row has left."""
+        if not is_heir and (unfit := self.check_fitness(name)) is not None:
             self._renew_stage(unfit)
         service = self._stage.services[name]
         decision = decide_when_healthy(service)
@@ -109,17 +127,16 @@ class Player:
     def play_row(self, attempt: Attempt) -> None:
         """Play one failure, and wait until the system is healthy again."""
         part = attempt.part
-        service, decision = self.prepare(part.service)
+        service, decision = self.prepare(part.service, self._is_heir(part))
         failure = find_failure(part.failure)
         assert failure is not None
-        setup = set_up_row(decision, failure)
+        setup = set_up_row(decision, failure, service.find_former_primary() if self._stage.located.compose_files else "")
         if omission := find_omission(failure, setup):  # a running system may have got data meanwhile
             omission.record(part, self._stage.request.plan)
             return
         design = setup.design_failure()
         if len(design.lines) > 1:
             part.steps = [line["fault"] for line in design.lines]
-        primaries = list_fixed_primaries(service)
         # The row of a change begins with the old settings.
         has_chores = self._stage.is_replaceable and part.service not in self._examined and failure.name != APPLY
         setup = setup.revise(admission=replace(setup.plan.admission, has_chores=has_chores))
@@ -128,6 +145,10 @@ class Player:
             return
         if omission := find_late_omission(design, setup.plan, results):
             self._drop_run(attempt, omission)
+            return
+        if omission := find_missed_state(failure, results, self._folder / part.folder):
+            self._drop_run(attempt, omission)
+            self.unfit = Unfit(f"{failure.name} has changed the copy", is_routine=True)
             return
         if has_chores:
             self._examined.add(part.service)
@@ -140,7 +161,7 @@ class Player:
         part.not_played, part.is_missing = "", False
         self._surveyed.add(service.name)
         if self.unfit is None and self._stage.is_replaceable:
-            self.unfit = _find_change(failure, service, primaries)
+            self.unfit = _find_change(failure, service)
 
     def play_episodes(self, attempt: Attempt, limit_s: float, quiet: bool) -> None:
         """Play a service's episodes, which unlike the rows are traced. If its nodes do not start that way, begin again without it."""
@@ -190,7 +211,7 @@ class Player:
         return folder
 
     def _drop_run(self, attempt: Attempt, omission: Omission) -> None:
-        """Forget a run that injected nothing."""
+        """Forget a run that did not play its failure."""
         part = attempt.part
         omission.record(part, self._stage.request.plan)
         shutil.rmtree(self._folder / part.folder, ignore_errors=True)
@@ -212,10 +233,10 @@ def _find_damage(results: Results, setup: Setup) -> Unfit | None:
     return None
 
 
-def _find_change(failure: Failure, service: Service, primaries_before: list[str]) -> Unfit | None:
+def _find_change(failure: Failure, service: Service) -> Unfit | None:
     """Return how a healthy copy differs from the original after a row, or None."""
     if failure.spoils_copy:
         return Unfit(f"{failure.name} has changed the copy", is_routine=True)
-    if list_fixed_primaries(service) != primaries_before:
-        return Unfit(f"the new primary of {service.name} is set up differently from the first", is_routine=True)
+    if list_fixed_primaries(service) not in ([], service.first_primaries):
+        return Unfit(f"the new primary of {service.name} is set up differently from the first", is_routine=True, failed_over=service.name)
     return None

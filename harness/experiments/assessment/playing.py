@@ -201,7 +201,7 @@ class Assessment:
 
 def _play_next_row(player: Player, logbook: Logbook) -> None:
     """Play one of the waiting rows in this process."""
-    _play_row(player, logbook, choose_next_row(logbook.list_waiting()))
+    _play_row(player, logbook, choose_next_row(logbook.list_waiting(), player.failed_over))
 
 
 def _play_row(player: Player, logbook: Logbook, row: Part) -> None:

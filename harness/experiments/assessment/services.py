@@ -32,10 +32,20 @@ class Service:
     def __init__(self, name: str, system: SystemReport | None, request: Request, facts: Facts, cache: str = "") -> None:
         self.name, self.system, self.cache = name, system, cache
         self.request, self.facts = request, facts
+        self.first_primaries = self.list_primaries()
 
     def decide(self) -> Decision:
         """Return the decision for a run of its default episodes. Raise SplitbrainError if it cannot be tested."""
         return decide(self.request, self.facts)
+
+    def list_primaries(self) -> list[str]:
+        """Return the containers that led at the last survey."""
+        return [row.name for row in self.system.list_data_nodes() if row.role == "primary"] if self.system is not None else []
+
+    def find_former_primary(self) -> str:
+        """Return the container that led at first, if one other has replaced it; else ""."""
+        first, present = self.first_primaries, self.list_primaries()
+        return first[0] if len(first) == len(present) == 1 and first != present else ""
 
     def adopt_survey(self, system: SystemReport) -> None:
         """Let later decisions rest on a newer survey."""

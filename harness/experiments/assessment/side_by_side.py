@@ -35,7 +35,7 @@ from splitbrain.harness.experiments.assessment.lane import (
     work_on_own_copy,
 )
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel
+from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.assessment.room import Room, SharedLoad
@@ -56,6 +56,7 @@ class LaneState:
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
     had_company  another lane has existed during that row
+    unfit        why its copy suits only the rows that start from a failover
     """
 
     lane: Lane
@@ -67,6 +68,7 @@ class LaneState:
     last_row: Part | None = None
     folder: str = ""
     had_company: bool = False
+    unfit: Unfit | None = None
 
 
 class SideBySide:
@@ -140,6 +142,8 @@ class SideBySide:
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
+        if state.unfit is not None and not (rows := list_heirs(rows, state.unfit.failed_over)):
+            self._note_leaving(state, state.unfit, "")
         is_needed = state.is_borrowed or any(is_sequel(row, state.last_row) for row in rows)
         is_surplus = len(self._list_staying()) > self._copies and not is_needed
         if not rows or is_surplus:
@@ -207,7 +211,8 @@ class SideBySide:
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)
-            case Played(attempt):
+            case Played(attempt, unfit):
+                state.unfit = unfit
                 self._enter(state, attempt)
             case Leaving(unfit, error):
                 self._note_leaving(state, unfit, error)

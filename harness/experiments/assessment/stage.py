@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from contextlib import ExitStack
 
 from msgspec.structs import replace
 
+from splitbrain.harness.core.decisions.set_ups import summarize_set_up
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
@@ -165,10 +164,5 @@ def list_fixed_primaries(service: Service) -> list[str]:
     if service.system is None:
         return []
     rows, containers = service.system.list_data_nodes(), service.facts.project.containers
-    set_ups = {_summarize_set_up(containers[row.node]) for row in rows if row.node in containers}
-    return [] if len(set_ups) == 1 else [row.name for row in rows if row.role == "primary"]
-
-
-def _summarize_set_up(container: Container) -> str:
-    """Return how a container is started, without the numbers that tell equal nodes apart."""
-    return re.sub(r"\d+", "", repr((container.command, sorted(container.env), sorted(container.files.values()))))
+    set_ups = {summarize_set_up(containers[row.node]) for row in rows if row.node in containers}
+    return [] if len(set_ups) == 1 else service.list_primaries()

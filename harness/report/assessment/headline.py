@@ -11,6 +11,7 @@ from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
+from splitbrain.harness.core.records.absences import ERASES_DATA
 from splitbrain.harness.core.records.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdicts.verdict import CUT_SHORT
@@ -34,6 +35,7 @@ from splitbrain.harness.store.results import Results
 
 HARMS = {
     LOST_WRITE: "loses writes",
+    ERASES_DATA: "has a node that erases its data",
     CRASH: "crashes",
     NOT_RECOVERED: "does not recover",
     STAYS_DOWN: "has a service that stays down",
@@ -50,7 +52,7 @@ HARMS = {
 }
 OTHER_HARM = "breaks its guarantees"
 # These are no signs of a loss, so a row that has both names both.
-APART_FROM_LOSS = (CRASH, NOT_RECOVERED, STAYS_DOWN, NO_FAILOVER, STEP_FAILED, LOGIN_REMOVED, "two-primaries", *FIGURES)
+APART_FROM_LOSS = (ERASES_DATA, CRASH, NOT_RECOVERED, STAYS_DOWN, NO_FAILOVER, STEP_FAILED, LOGIN_REMOVED, "two-primaries", *FIGURES)
 
 
 def write_headline(results: Results) -> str:

@@ -15,11 +15,12 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.check.remedies import addresses, restart_policies, retention, volumes
+from splitbrain.harness.check.remedies import addresses, restart_policies, retention, rollbacks, volumes
 from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
+from splitbrain.harness.core.records.absences import ERASES_DATA
 from splitbrain.harness.core.records.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
@@ -57,13 +58,13 @@ class Harm(IntEnum):
 HARM_BY_TYPE = {
     STALE_READ: Harm.WRONG_ANSWERS,
     LOGIN_REMOVED: Harm.WRONG_ANSWERS,
-    **dict.fromkeys((NOT_RECOVERED, CRASH, TWO_PRIMARIES, REPLICAS_DIFFER, STEP_FAILED), Harm.BROKEN_NODE),
+    **dict.fromkeys((NOT_RECOVERED, CRASH, TWO_PRIMARIES, REPLICAS_DIFFER, STEP_FAILED, ERASES_DATA), Harm.BROKEN_NODE),
     STAYS_DOWN: Harm.LEFT_DOWN,
     **dict.fromkeys((NO_FAILOVER, "latency-too-high", *OUTAGE_TYPES), Harm.OUTAGE),
 }
-REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM)
+REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM, ERASES_DATA)
 HARM_BY_MECHANISM: dict[str, Harm] = {
-    **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM), Harm.LOSS),
+    **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM, rollbacks.MECHANISM), Harm.LOSS),
     **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),
     **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
     repairs.FAILED_SAVE: Harm.LOSS,

@@ -13,13 +13,14 @@ from typing import TypeVar
 
 import msgspec
 
+from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.decisions.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.events.primaries import Diagnosis, FailoverAwaited, Inquiry, PrimaryDemoted
-from splitbrain.harness.core.failures import get_expectation
+from splitbrain.harness.core.failures import find_failure, get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.failures.failover_waits import compute_usual_wait_s
+from splitbrain.harness.core.failures.failover_waits import compute_longest_wait_s, compute_usual_wait_s
 from splitbrain.harness.core.failures.steps import ABSENCE_S
 from splitbrain.harness.core.protocols.failover_managers import FailoverManager, HasFailoverManager
 from splitbrain.harness.core.records.coordination import ROW_DECIDED
@@ -48,6 +49,10 @@ class ManagerWatcher:
         """Follow each fault in turn, until cancelled."""
         self._system.primaries.on_sighting = self._note_sighting
         manager = await self._inspect_manager()
+        failure = find_failure(self._failure)
+        if failure is not None and failure.starts_from is not None:
+            await self._await_successor(manager)
+            return
         followed: set[int] = set()
         while True:
             await asyncio.sleep(TICK_S)
@@ -75,6 +80,22 @@ class ManagerWatcher:
         await self._sleep_during(fault, since + usual_s * SECOND)
         if self._is_active(fault):
             self._notify(ROW_DECIDED)
+
+    async def _await_successor(self, manager: FailoverManager | None) -> None:
+        """Let the row go on once its first fault has led to a takeover, or none is to be expected. Other rows judge that."""
+        while not (faults := self._system.active_faults.faults):
+            await asyncio.sleep(TICK_S)
+        primary, since = min(next(iter(faults.values())).struck), self._events.now()
+        limit_s, longest_s = compute_usual_wait_s(self._system.failover_s), compute_longest_wait_s(self._system.failover_s)
+        while not Polls(self._events.log).has_promotion:
+            waited_s = (self._events.now() - since) / SECOND
+            if waited_s >= limit_s:
+                diagnosis = await _ask(manager.explain_no_failover(primary)) if manager is not None else None
+                limit_s = min(diagnosis.needs_s, longest_s) if diagnosis is not None else 0.0
+                if waited_s >= limit_s:
+                    break
+            await asyncio.sleep(TICK_S)
+        self._notify(ROW_DECIDED)
 
     async def _question_manager(
         self, fault: ActiveFault, primary: str, manager: FailoverManager | None, since: int, usual_s: float

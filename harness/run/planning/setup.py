@@ -157,6 +157,7 @@ class Setup(NamedTuple):
             admission.controller,
             addressing=admission.addressing,
             no_recycling=get_limitations(self.target).no_recycling,
+            former_primary=admission.former_primary,
             has_restart_policy=admission.has_restart_policy,
             coordination=admission.coordination,
             is_unreplicated=admission.replicas == 1,
