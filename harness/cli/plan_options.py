@@ -48,6 +48,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         plan.time_limit = plan.time_limit if "time_limit" in explicit else defaults.TIME_LIMIT
     if plan.nemesis == [defaults.NO_FAULTS] and not plan.urls:  # for those, an empty list means their default schedule
         plan.nemesis = []
+    if plan.via == defaults.NO_VIA:
+        plan.via = ""
     separate_exclusions(plan)
     if "time_limit" in explicit:
         plan.round_limit = 0.0

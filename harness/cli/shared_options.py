@@ -75,7 +75,7 @@ Profiles = Annotated[list[str], value("A,B", "Enable these Compose profiles.", g
 Without = Annotated[list[str], value("A,B", "Leave these services out of the copy.", group=COPY)]
 SetUp = Annotated[str, value("COMMAND", "Shell command that forms the cluster; `docker compose` in it means the copy.", group=COPY)]
 Services = Annotated[list[str], value("A,B", "Only these Compose services, or these workloads or pods. Faults can hit each.", group=ATTACH)]
-Via = Annotated[str, value("SERVICE[:PORT]", "Send the load through this proxy or floating address.", group=ATTACH)]
+Via = Annotated[str, value("SERVICE[:PORT]", "Proxy or floating address for the load, or none.", group=ATTACH)]
 Labels = Annotated[
     list[str], value("KEY=VALUE", "Attach to the containers or pods with this label; if repeated, all must match.", group=ATTACH)
 ]

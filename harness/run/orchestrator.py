@@ -34,6 +34,7 @@ from splitbrain.harness.core.events.faults import Traced, TracedStartFailed
 from splitbrain.harness.core.events.load import ClientsConfigured
 from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered
 from splitbrain.harness.core.events.run import Interrupted, RunLost, Warned
+from splitbrain.harness.core.failures.proxies import PROXY_RESTART
 from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
@@ -303,9 +304,9 @@ class _Orchestrator:
             await self._record_metrics()
 
     async def _open_proxy_probe(self, serving: Sequence[str]) -> ProxyProbe | None:
-        """Return a probe that has seen all proxies serve, if the row's failure names one."""
+        """Return a probe that has seen all proxies serve, if the row restarts them."""
         proxies = self.plan.admission.proxies
-        if not self.plan.failure or not any(self.setup.design_failure().names(proxy.name) for proxy in proxies):
+        if self.plan.failure != PROXY_RESTART or not proxies:
             return None
         probe = ProxyProbe(self.running, serving, proxies)
         await self._run_with_deadline(UP_LIMIT_S + float(self.target.opt["ready_timeout"]), probe.learn(), "the proxies did not answer")

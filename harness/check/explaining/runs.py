@@ -24,6 +24,7 @@ from splitbrain.harness.check.losses.fault_costs import add_fault_costs
 from splitbrain.harness.check.remedies.addresses import add_address_fixes
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
+from splitbrain.harness.check.remedies.proxy_starts import add_proxy_start_fixes
 from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
 from splitbrain.harness.check.restarts.applied_change import explain_applied_change
@@ -57,6 +58,7 @@ def _add_fixes(evidence: Evidence, results: Results) -> None:
     add_volume_fixes(evidence.events, results)
     explain_loss_after_failover(evidence.case, _read_own_plan(evidence).target, results)
     add_address_fixes(evidence.events, results)
+    add_proxy_start_fixes(evidence.case, results)
 
 
 def _add_restarts(evidence: Evidence, results: Results) -> None:

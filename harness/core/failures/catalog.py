@@ -6,6 +6,7 @@ from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
+from splitbrain.harness.core.failures.proxies import PROXY_RESTART, explain_no_proxy, restart_proxies
 from splitbrain.harness.core.failures.resources import fill_disk, step_clock
 from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
 from splitbrain.harness.core.failures.sequels import recreate_project, restart_each_kind
@@ -184,6 +185,19 @@ FAILURES = (
         must_be_named=True,
         spoils_copy=True,  # Sentinels that were paused promote nobody for 30 s
         expects=Expectation.RECOVERY,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name=PROXY_RESTART,
+        says="each proxy restarts",
+        manual="Each [proxy or pooler](#proxies-and-poolers) in front of the store is stopped as by `docker stop`, and started again.",
+        steps=restart_proxies,
+        needs=(explain_no_proxy,),
+        copy_only="only a copy's proxies are tried: --compose FILE",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RESTART,
         loses_by=(),
         loses_unreplaced_by=(),
     ),

@@ -62,10 +62,6 @@ class Design(NamedTuple):
         """The kinds of fault that it injects, each once."""
         return list(dict.fromkeys(line["fault"] for line in self.lines))
 
-    def names(self, container: str) -> bool:
-        """Return whether a line has this container in its list of targets."""
-        return any(isinstance(targets := line.get("target"), list) and container in targets for line in self.lines)
-
     @property
     def longest_s(self) -> float:
         """The most seconds that its lines may take, without the time to inject and heal them."""

@@ -11,6 +11,7 @@ RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
 ABSENCE_S = 5.0  # longer than a request may wait, so that clients notice it
 UNSEEN_TAKEOVER_T = 2.0  # the wait if the target cannot name a primary
 AFTER_TAKEOVER_S = 5.0
+PROXY_DELAY_S = 20.0  # a proxy's health checks must pass first, and by default PgBouncer tries a server again only after 15 s
 
 
 def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -> Step:
@@ -30,7 +31,8 @@ def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -
 
 def await_service(layout: Layout) -> str:
     """Return how long a failure lasts after a takeover. If it ended too soon, the old primary's return would seem to end the outage."""
-    return f"{max(AFTER_TAKEOVER_S, layout.coordination.handover_s):g}s or served"
+    proxy_delay_s = PROXY_DELAY_S if layout.has_front and layout.proxies else 0.0
+    return f"{max(AFTER_TAKEOVER_S, layout.coordination.handover_s) + proxy_delay_s:g}s or served"
 
 
 def hit_replica(layout: Layout, seconds: float, fault: str, **options: object) -> Step:

@@ -14,6 +14,7 @@ HEALTHY = 5.0
 TIME_LIMIT = 30.0
 ROUND_LIMIT = 300.0
 NO_FAULTS = "none"  # as the value of --nemesis
+NO_VIA = "none"  # as the value of --via
 NEMESIS_NAMES = ("default", "all")  # the values of --nemesis that mean the default faults
 ASSESS = "assess"  # the value of --nemesis that means an assessment
 INTERVAL = 10.0

@@ -11,6 +11,7 @@ from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.check.timeline.sequences import list_sequels
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.failures.declaration import Design, Failure
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
 from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.core.settings import defaults
@@ -68,6 +69,7 @@ def set_up_row(decision: Decision, failure: Failure, former_primary: str = "") -
     request = decision.request
     plan = replace(decision.make_plan(), failure=failure.name, time_limit=IDLE_LIMIT_S, stop_on_anomaly=False, load_style=ROW_LOAD)
     plan = replace(plan, admission=replace(plan.admission, former_primary=former_primary))
+    plan = _route_load(plan, decision)
     if not request.plan.workload and not request.plan.workload_options:  # such options are meant for the usual workload
         plan = replace(plan, workload=find_loss_workload(load_target_class(plan.target).workloads) or plan.workload)
     # The limits depend on the failure's steps, and those on the system's layout, which only a set-up can tell.
@@ -77,6 +79,13 @@ def set_up_row(decision: Decision, failure: Failure, former_primary: str = "") -
         plan = replace(plan, healthy=HEALTHY_BEFORE_POWER_CUT_S if "power" in design.faults else HEALTHY_S)
     recovery_s = len(design.lines) * RECOVERY_T * draft.failover_s
     return set_up(replace(plan, round_limit=defaults.ROUND_LIMIT + design.longest_s + recovery_s))
+
+
+def _route_load(plan: Plan, decision: Decision) -> Plan:
+    """Return a row's plan with the project's way in. An override may move that, so its row goes directly to the servers."""
+    if plan.service:  # that of one among several systems
+        plan = replace(plan, service=list(dict.fromkeys([*plan.service, *(proxy.service for proxy in plan.admission.proxies)])))
+    return plan if plan.via or plan.failure == APPLY else replace(plan, via=decision.way_in.via)
 
 
 def set_up_episodes(decision: Decision, limit_s: float, untraced: str = "") -> Setup:

@@ -223,6 +223,8 @@ def _find_damage(results: Results, setup: Setup) -> Unfit | None:
     occasion = setup.plan.failure or "the episodes"
     if results.counts.get("not-recovered") or results.broken_containers:
         return Unfit(f"not all containers recovered after {occasion}")
+    if setup.plan.via and setup.plan.compose_files and any(reason.code == "recovery-undecided" for reason in results.list_reasons()):
+        return Unfit(f"{setup.plan.via} may not serve since {occasion}")  # the survey asks only the servers
     if results.cut_short:  # perhaps to protect the system
         return Unfit(f"the run of {occasion} was cut short")
     if "places" in results.coverage:

@@ -55,6 +55,8 @@ def describe_method(results: Results) -> Iterator[Part]:
     if not results.assessment:
         return
     place = ", on a copy of your project" if "copy_of" in results.tested else ""
+    if ways := sorted({str(own.tested["via"]) for own in results.parts.values() if own.tested.get("via")}):
+        place += f", with the load through {' and '.join(ways)}"
     yield "how to read", [f"each failure was caused on purpose and alone{place}; {TIMES_EXPLAINED}"]
 
 

@@ -34,6 +34,7 @@ from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.recovery.full_disk_restart import FullDiskRestart
 from splitbrain.harness.run.recovery.heal_worker import Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
+from splitbrain.harness.run.recovery.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
 from splitbrain.harness.run.recovery.settling import Settling
 from splitbrain.harness.run.workers.attached_load import FailureWatch
@@ -47,7 +48,7 @@ class LoadInputs(NamedTuple):
     await_nodes  waits for the nodes after the heal, and returns those that do not serve again
     routes       if the load goes through an entry point
     application  if the load goes to an application, and the faults to its database
-    proxies      if the row's failure names a proxy
+    proxies      in the row that restarts them
     """
 
     setup: Setup
@@ -114,6 +115,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         plane=plane,
         await_nodes=await_nodes,
         moved=MovedNodes(running.cluster, bool(plan.via), events, view.say, interrupted),
+        proxies=_watch_restarted_proxies(inputs),
         context=workload.context,
         say=view.say,
         stop_load=load_stop.event,
@@ -150,6 +152,12 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         read_back=ReadBack(),
         failures=FailureWatch(read_only) if plan.attach else None,
     )
+
+
+def _watch_restarted_proxies(inputs: LoadInputs) -> RestartedProxies | None:
+    if inputs.proxies is None:
+        return None
+    return RestartedProxies(inputs.proxies, inputs.running, inputs.events, inputs.folder / "logs", inputs.view.say, inputs.interrupted)
 
 
 def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clients) -> None:

@@ -49,7 +49,9 @@ class Observers:
             return None
         if not needs_side_readers(setup.plan, setup.target, self._inputs.workload):
             return None
-        is_promised = promises_current_reads(setup.plan, setup.target, setup.describe_layout().data_nodes)
+        entry = self._inputs.running.cluster.entry_point
+        proxies = entry.proxies.values() if entry is not None else ()
+        is_promised = promises_current_reads(setup.plan, setup.target, setup.describe_layout().data_nodes, proxies)
         return SideReaders(self._parts.clients.add_readers(), self._inputs.events, setup.plan.op_timeout, is_promised)
 
     def observe(self, op: Op) -> None:

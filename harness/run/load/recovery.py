@@ -17,6 +17,7 @@ from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
 from splitbrain.harness.run.recovery.heal_worker import HealWorker, Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
+from splitbrain.harness.run.recovery.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.workers.attached_load import is_any_server_full, recover_without_clients
 from splitbrain.harness.store.plan import Plan
 
@@ -36,6 +37,7 @@ class Recovery:
         plane: FaultPlane,
         await_nodes: Recover,
         moved: MovedNodes,
+        proxies: RestartedProxies | None = None,
         context: WorkloadContext,
         say: Say,
         stop_load: asyncio.Event,
@@ -44,18 +46,22 @@ class Recovery:
         self._plan, self._system, self._clients, self._client_recovery = plan, system, clients, client_recovery
         self._application, self._phases, self._await_nodes, self._context = application, phases, await_nodes, context
         self._say, self._stop_load, self._interrupted = say, stop_load, interrupted
-        self._moved = moved
+        self._moved, self._proxies = moved, proxies
         self._target = system.running.target
         self._ready_timeout_s = float(self._target.opt["ready_timeout"])
         # First the nodes may need their full time, and then the clients.
         limit_s = 2 * self._ready_timeout_s + 3 * system.failover_s + plan.op_timeout
         if application is not None:
             limit_s += 2 * application.recovery.limit_s
+        if proxies is not None:
+            limit_s += 2 * self._ready_timeout_s
         self.healer = HealWorker(plane, self.wait, limit_s, is_closing=plan.failure != DISK_FULL)  # that row ends with a restart
 
     async def wait(self) -> list[NotRecovered]:
         """Wait for each in turn, and return the nodes that do not serve again."""
         unrecovered = await self._wait_for_nodes()
+        if self._proxies is not None and not unrecovered:
+            unrecovered = await self._proxies.wait()
         if self._phases.is_loading and self._application is not None:
             unrecovered = [*unrecovered, *await self._application.await_recovery(self._system.primaries, self._say, self._stop_load)]
         if self._phases.is_loading and not unrecovered and not has_fixed_load(self._target):

@@ -5,7 +5,7 @@ Where the load has readers of its own, its checker judges them. Otherwise *side 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from splitbrain.harness.core.decisions.followers import is_built_in
@@ -13,6 +13,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, Promise, select_p
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.records.row_events import ROW_LOAD
+from splitbrain.harness.core.util.proxies import CACHING_PROXIES, DATABASE_PROXIES
 from splitbrain.harness.store.plan import Plan
 
 SET = "set"
@@ -44,12 +45,16 @@ def needs_side_readers(plan: Plan, target: Target, workload: Workload) -> bool:
     return is_built_in(target) and target.workload_options.get(SET, {}).get("readers") is not False
 
 
-def promises_current_reads(plan: Plan, target: Target, data_nodes: int) -> bool:
-    """Return whether the system promises that a read has every acknowledged write, whatever fails."""
+def promises_current_reads(plan: Plan, target: Target, data_nodes: int, proxies: Collection[str] = ()) -> bool:
+    """Return whether the system promises that a read has every acknowledged write, whatever fails.
+
+    `proxies` are the programs on the way of --via.
+    """
     promise = _find_promise(target)
     if promise is None or promise.waived or promise.model != Workload.model:
         return False
-    if plan.via:  # a proxy may answer from a cache, or from a replica
+    is_plain_way = data_nodes == 1 and bool(proxies) and (DATABASE_PROXIES - CACHING_PROXIES).issuperset(proxies)
+    if plan.via and not is_plain_way:  # a proxy may answer from a cache, or from a replica
         return False
     return data_nodes == 1 or not promise.ends_at_failover
 

@@ -52,9 +52,11 @@ async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[st
     if kind is None:
         problem = f"--via cannot check where {entry.label} leads, because {target.name}'s client has no register, set, counter or list"
         raise UsageError(problem, NO_FAULTS, "add `read` and `write` to the client, or leave out --via")
-    await EntryCheck(target, kind, EntryRoutes(running, serving, entry)).run()
+    await EntryCheck(target, kind, EntryRoutes(running, serving, entry), is_copy=bool(setup.plan.compose_files)).run()
     # The check has made connections along the whole way, which show the other proxies on it.
-    entry = cluster.entry_point = entry._replace(proxies={**entry.proxies, **await cluster.trace_proxies()})
+    entry = cluster.entry_point = entry._replace(
+        proxies={**_list_inner_proxies(setup, running), **entry.proxies, **await cluster.trace_proxies()}
+    )
     routes = EntryRoutes(running, serving, entry)
     emit(Via(list(entry.nodes), entry.port, entry.name, list(entry.proxies)))
     say(_describe_route(entry))
@@ -67,6 +69,12 @@ async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[st
     return routes, setup
 
 
+def _list_inner_proxies(setup: Setup, running: Running) -> dict[str, str]:
+    """Return those that the trial of a copy has found, whatever their program. A partition must not cut the load's way at one of them."""
+    inner = {proxy.name for proxy in setup.plan.admission.proxies if proxy.is_inner}
+    return {node.name: "" for node in running.cluster.nodes if node.label in inner}
+
+
 def _describe_route(entry: EntryPoint) -> str:
     behind = [node for node in entry.proxies if node not in entry.nodes]
     route = f"{entry.label}, then {', '.join(behind)}" if behind else entry.label
@@ -74,15 +82,18 @@ def _describe_route(entry: EntryPoint) -> str:
 
 
 class EntryCheck:
-    """The check of one entry point. The names of its markers begin with `prefix`, by default the run's."""
+    """The check of one entry point. The names of its markers begin with `prefix`, by default the run's.
 
-    def __init__(self, target: Target, kind: MarkerKind, routes: EntryRoutes, prefix: str = "") -> None:
+    On a copy, the last row's failover may have ended only a moment ago, so its proxies get as much time as new ones.
+    """
+
+    def __init__(self, target: Target, kind: MarkerKind, routes: EntryRoutes, prefix: str = "", is_copy: bool = False) -> None:
         self._target, self._kind, self._entry = target, kind, routes.entry
         self._servers = [allow_time(routes.make_access(node)) for node in routes.serving]
         self._entries = [allow_time(routes.make_access(node)) for node in routes.entry.nodes]
         self._prefix = prefix or data_prefix(self._servers[0].site.run_id)
         ready_s = float(target.opt["ready_timeout"])
-        is_starting = clock.time() - routes.entry.started < STARTUP_AGE_S
+        is_starting = is_copy or clock.time() - routes.entry.started < STARTUP_AGE_S
         self._patience_s = ready_s if is_starting else min(ready_s, scale_limit(PATIENCE_S))
 
     async def run(self) -> None:

@@ -78,6 +78,18 @@ class Marker:
         self.name = next(self._names)
         await self._call(access, self._kind.write)
 
+    async def write_at_once(self, access: Access, count: int) -> None:
+        """Write it under several names, with clients that all stay connected until the last has written. They must not be blocking."""
+        barrier = asyncio.Barrier(count)
+
+        async def write_and_stay(client: Any, _: str) -> None:
+            await _resolve(self._kind.write(client, next(self._names)))
+            await barrier.wait()
+
+        outcomes = await asyncio.gather(*(self._call(access, write_and_stay) for _ in range(count)), return_exceptions=True)
+        if error := next(filter(None, outcomes), None):
+            raise error
+
     async def find(self, access: Access) -> None:
         """Read the marker. Raise Definite(MISSING) if the answer does not show it."""
         answer = await self._call(access, self._kind.read)

@@ -60,6 +60,10 @@ class ProxyProbe:
         problem = await _try_each(self._known.find, self._list_ports(node))
         return "" if problem == MISSING else problem  # a server has answered
 
+    def is_inner(self, node: str) -> bool:
+        """Return whether another proxy passes its requests on to this one."""
+        return self._proxies[node].is_inner
+
     async def do_servers_accept_writes(self) -> bool:
         """Return whether the system serves without the proxies. Only then is an outage theirs."""
         return not await _try_each(self._fresh.write, self._list_servers())

@@ -44,6 +44,8 @@ def obtain_consent(decision: Decision) -> None:
             print_notices(_describe_detection(decision, system))
         facts = decision.facts
         print_notices(f"warning: {facts.project.name_by_service(text, facts.located)}" for text in _list_warnings(decision, system))
+    if says := decision.way_in.says:
+        print_notices([f"note: {says}"])
     print_notices(describe_derived_settings(decision))
     _confirm_application_load(decision)
     plan, confirmed = decision.request.plan, decision.request.confirmed
@@ -96,7 +98,7 @@ def _describe_detection(decision: Decision, system: SystemReport) -> Iterator[st
             yield f"note: {service.title} is a cluster of an unknown system, and is not tested; see docs/guides/any-system.md"
     members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in system.nodes)
     yield f"{system.title}: {project.name_by_service(members, decision.facts.located)}"
-    if system.entry_points and not plan.via:
+    if system.entry_points and not plan.via and not decision.way_in.says:
         proxy = system.entry_points[0].service
         yield f"note: the load goes directly to the nodes; --via {proxy} sends it through {proxy}"
     if request.is_assessment:  # its table says what is left out

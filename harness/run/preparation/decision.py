@@ -28,6 +28,7 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
 from splitbrain.harness.run.preparation.selection import UNTOUCHED, select_system
 from splitbrain.harness.run.preparation.survey import COPY_SCHEDULE, FAILOVER_SCHEDULE, SystemReport
+from splitbrain.harness.run.preparation.way_in import WayIn, choose_way_in
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
@@ -47,6 +48,13 @@ class Decision(msgspec.Struct, frozen=True):
     system: SystemReport | None
     risk: str
     _plan: Plan
+
+    @property
+    def way_in(self) -> WayIn:
+        """Where the rows of an assessment send their load, unless the user has said that."""
+        if self.system is None or not self.request.is_assessment or not self.request.leaves_open("via"):
+            return WayIn()
+        return choose_way_in(self.facts.get_front(self.system), self.system.fails_over and len(self.system.list_data_nodes()) > 1)
 
     def make_plan(self) -> Plan:
         """Return the decided plan. Each call makes a new one, so no caller can change the decision."""

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix, remove_run_data
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
 
 PATIENCE_S = 20.0  # for a known proxy's health checks; by default, PgBouncer tries a server again after 15 s
 ROUND_PAUSE_S, TRIAL_LIMIT_S = 2.0, 90.0
+SPARE_CLIENTS = 3  # for a row's reader and its probes
 WRITES = 12  # each on a new connection, so that a balancer shows whether it sends some to a replica
 
 
@@ -105,8 +107,9 @@ async def _try_front(plan: Plan, system: SystemReport, candidates: Sequence[Cont
             kind = choose_marker_kind(target.client_class(), capabilities.Set)
             if kind is None:
                 return Front()
+            trial = FrontTrial(project, system, target, site, kind, plan.threads(system.serving) + SPARE_CLIENTS)
             try:
-                return await Deadline(TRIAL_LIMIT_S).run(FrontTrial(project, system, target, site, kind).run(candidates))
+                return await Deadline(TRIAL_LIMIT_S).run(trial.run(candidates))
             finally:
                 await remove_run_data(target, site, site.run_id)
     except Exception as error:  # the target's code may fail in any way; the runs report what is wrong with the servers themselves
@@ -127,10 +130,10 @@ async def _open_system(project: Project, system: SystemReport, options: Mapping[
 
 
 class FrontTrial:
-    """The trial of the containers that may be in front of one system."""
+    """The trial of the containers that may be in front of one system. A way for the load must serve this many `clients` at once."""
 
-    def __init__(self, project: Project, system: SystemReport, target: Target, site: ClientSite, kind: MarkerKind) -> None:
-        self._project, self._target, self._site, self._kind = project, target, site, kind
+    def __init__(self, project: Project, system: SystemReport, target: Target, site: ClientSite, kind: MarkerKind, clients: int) -> None:
+        self._project, self._target, self._site, self._kind, self._clients = project, target, site, kind, clients
         self._known = {entry.service for entry in system.entry_points}
         self._servers = {node.name: node for node in site.nodes if target.serves(node)}
         self._prefix = data_prefix(site.run_id)
@@ -202,6 +205,9 @@ class FrontTrial:
         for count in range(WRITES):
             if await attempt(written.write, access):
                 return _Port(port, True, "accepts only some writes" if count else "accepts no writes")
+        is_async = not capabilities.is_blocking(self._target.client_class())
+        if is_async and await attempt(partial(written.write_at_once, count=self._clients), access):  # such as a small pool of sessions
+            return _Port(port, True, f"does not serve {self._clients} clients at once")
         try:  # each run will make this check too
             await EntryCheck(self._target, self._kind, routes, f"{self._prefix}{node}-{port}-").run()
         except SplitbrainError as error:

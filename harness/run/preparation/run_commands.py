@@ -39,7 +39,7 @@ def _list_pod_options(plan: Plan) -> dict[str, str]:
 
 def list_other_options(options: Mapping[str, Any], explicit: set[str]) -> list[str]:
     """Return the words of the options of `run` that the user typed and that `format_run_command` does not take from the plan."""
-    words: list[str] = []
+    words = ["--via", defaults.NO_VIA] if options.get("via") == defaults.NO_VIA else []  # a plan has no value for that
     for name, value in options.items():
         if name not in explicit - OPTIONS_FROM_PLAN or name.startswith("ssh_"):  # containers need no ssh options, and one is a secret
             continue

@@ -101,3 +101,21 @@ def test_a_row_goes_through_a_proxy(tmp_path):
     assert (restart["lost"], stop["lost"]) == (0, 0)
     assert stop["writes_down_s"] > restart["writes_down_s"]
     assert done.returncode == 0
+
+
+def test_the_load_finds_a_pooler_that_does_not_survive_its_restart(tmp_path):
+    (tmp_path / "config").mkdir()
+    (tmp_path / "config/users.txt").write_text('"postgres" "example"\n')
+    settings = "listen_addr = *\nauth_type = scram-sha-256\nauth_file = /config/users.txt\npidfile = /tmp/pool.pid\n"
+    (tmp_path / "config/pool.ini").write_text(f"[databases]\n* = host=db\n[pgbouncer]\n{settings}")
+    image = subprocess.check_output(["docker", "build", "--quiet", PATRONI.parent], text=True).strip()
+    # The shell does not pass the stop signal on, so PgBouncer is killed, and leaves its pid file.
+    pool = {"image": image, "user": "postgres", "command": ["sh", "-c", "pgbouncer /config/pool.ini; exit 1"], "stop_grace_period": "1s"}
+    db = {"image": build_stand_in("postgres"), "environment": {"POSTGRES_PASSWORD": "example"}}
+    write_compose(tmp_path, {"db": db, "pool": pool | {"volumes": ["./config:/config:ro"]}})
+    with assert_nothing_remains():
+        done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,proxy-restart", "-o", "ready_timeout=20")
+    (row,) = read_rows(tmp_path)
+    assert (done.returncode, row["not_recovered"], row["lost"]) == (1, ["pool"], 0)
+    assert 'via = "pool:6432"' in (tmp_path / "store/latest" / row["part"] / "plan.toml").read_text()
+    assert "pidfile exists" in " ".join(done.stdout.split())

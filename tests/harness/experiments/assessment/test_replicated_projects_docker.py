@@ -51,7 +51,7 @@ def test_etcd(tmp_path):
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
         services[name] = {"image": image, "command": [*shared, *own], "volumes": [f"{name}:/data"], "restart": "unless-stopped"}
     file = write_compose(tmp_path, services, volumes={name: {} for name in names})
-    rows = assess(tmp_path, file, lacks=["replica-absence", "coordinator-down"])
+    rows = assess(tmp_path, file, lacks=["replica-absence", "coordinator-down", "proxy-restart"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
     assert rows["primary-isolation"]["stale_reads"] == 0
 
@@ -60,7 +60,8 @@ def test_etcd(tmp_path):
 def test_redis_with_sentinel(tmp_path):
     text = (TOP / CASES["example-sentinel"]["path"]).read_text()
     (tmp_path / "compose.yaml").write_text(text.replace("image: redis", f"image: {build_stand_in('redis')}"))
-    rows = assess_case(tmp_path, "compose.yaml", "example-sentinel", lacks=["primary-crash"])  # it has no restart policy
+    lacks = ["primary-crash", "proxy-restart"]  # it has no restart policy, and no proxy
+    rows = assess_case(tmp_path, "compose.yaml", "example-sentinel", lacks)
     assert rows["primary-kill"]["new_primary"]
     assert rows["primary-kill"]["writes_down_s"] > 4, "the Sentinels wait for 5 s"
     assert rows["primary-isolation"]["two_primaries_s"] > 1
@@ -73,3 +74,6 @@ def test_postgres_with_patroni(tmp_path):
     rows = assess_case(tmp_path, TOP / CASES["example-patroni"]["path"], "example-patroni")
     assert rows["primary-kill"]["new_primary"]
     assert rows["primary-isolation"]["lost"] > 0
+    assert (
+        tomllib.loads((tmp_path / "store/latest" / rows["primary-isolation"]["part"] / "plan.toml").read_text())["via"] == "pgbouncer:6432"
+    )

@@ -38,9 +38,13 @@ def test_readers_take_no_connections_that_are_left_to_the_application(has_room):
     assert needs_side_readers(plan, make_target(plan), make_workload(plan, ["n1", "n2"], "run")) is has_room
 
 
-def test_a_proxy_promises_nothing():
-    plan = plan_row("postgres", {}, via="pgpool")
-    assert not promises_current_reads(plan, make_target(plan), 1)
+@pytest.mark.parametrize(
+    ("proxies", "data_nodes", "is_promised"),
+    [([], 1, False), ([""], 1, False), (["pgpool"], 1, False), (["pgbouncer"], 1, True), (["haproxy"], 3, False)],
+)
+def test_a_proxy_promises_nothing_unless_it_has_one_server_and_no_cache(proxies, data_nodes, is_promised):
+    plan = plan_row("postgres", {}, via="pool")
+    assert promises_current_reads(plan, make_target(plan), data_nodes, proxies) is is_promised
 
 
 @pytest.mark.parametrize(
