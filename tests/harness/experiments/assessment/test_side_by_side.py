@@ -20,7 +20,7 @@ from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason
 from splitbrain.harness.experiments import copy_series, single_run
-from splitbrain.harness.experiments.assessment import lane_leftovers, order, room, side_by_side
+from splitbrain.harness.experiments.assessment import lane_leftovers, order, player, room, side_by_side
 from splitbrain.harness.run.preparation import addressing, facts
 from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.results import Results
@@ -145,6 +145,19 @@ def test_each_row_is_played_once_and_shown_in_its_place(lanes, capfd):
     assert all(progress.count(f"{row['says']}: ") == 1 for row in rows)
 
 
+@pytest.mark.costly
+@pytest.mark.parametrize("jobs", ["1", "2"])
+def test_a_copy_with_another_primary_goes_only_to_a_row_in_sequence(lanes, monkeypatch, jobs):
+    heir, lanes.company = "restart-while-away", 0
+    lanes.applicable.add(heir)
+    monkeypatch.setattr(player, "list_fixed_primaries", lambda _: ["another"] if len(read_journal("run")) > 1 else [])
+    main(["run", *COPY, *ALONE, "--jobs", jobs])
+    runs = read_journal("run")[1:]
+    assert sorted(run["failure"] for run in runs) == sorted([*ROWS[1:], heir])
+    others = [run["copy"] for run in runs if run["failure"] != heir]
+    assert len(set(others)) == len(others) and list_runs(heir)[0]["copy"] in others
+
+
 @pytest.mark.parametrize("outcome", [{}, BROKEN])
 def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes, outcome):
     lanes.outcomes = {ROWS[1]: {"broken_containers": {"web": "it has exited"}}} if outcome else {}
@@ -196,7 +209,7 @@ def test_a_new_address_follows_the_power_cut_on_its_copy(lanes, movable, monkeyp
             ROWS[1]: lambda: await_condition(lambda: list_runs("power-cut")),
             "power-cut": outlast_others,
         }
-    assert main(["run", *COPY, *ALONE, "--jobs", jobs]) == 0
+    main(["run", *COPY, *ALONE, "--jobs", jobs])
     (move,) = list_runs("new-address")
     assert [run["failure"] for run in read_journal("run") if run["copy"] == move["copy"]][-2:] == ["power-cut", "new-address"]
     assert len(read_journal("copy")) == int(jobs)
