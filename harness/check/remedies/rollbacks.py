@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import has_lost_first_writes
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.losses.write_fates import find_fates
@@ -37,7 +36,8 @@ def explain_loss_after_failover(case: Case, target: str, results: Results) -> No
         ]
         return
     # A primary that has merely returned with old data still has the oldest writes.
-    fits = any(stopped_at <= write.call.time < sequel.fault.start for write in lost) and not has_lost_first_writes(results)
+    has_lost_oldest = any(burst.is_initial for counts in results.at_end for loss in counts.lost for burst in loss.bursts)
+    fits = any(stopped_at <= write.call.time < sequel.fault.start for write in lost) and not has_lost_oldest
     if fits and (returned := _find_old_primary(case, sequel)):
         says = f"after the restart, {returned} led again, with the data that it had when it was stopped"
         rollback = Fix(says, _write_action(case, target), MECHANISM, cost=COST, change=NEEDS_OWN_START)
