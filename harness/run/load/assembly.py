@@ -22,6 +22,7 @@ from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.node_changes import NodeChanges
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.load.recovery import Recovery
+from splitbrain.harness.run.load.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s, is_row_on_whole_system
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
@@ -34,7 +35,6 @@ from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.recovery.full_disk_restart import FullDiskRestart
 from splitbrain.harness.run.recovery.heal_worker import Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
-from splitbrain.harness.run.recovery.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
 from splitbrain.harness.run.recovery.settling import Settling
 from splitbrain.harness.run.workers.attached_load import FailureWatch

@@ -13,11 +13,11 @@ from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.phases import Phases
+from splitbrain.harness.run.load.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
 from splitbrain.harness.run.recovery.heal_worker import HealWorker, Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
-from splitbrain.harness.run.recovery.restarted_proxies import RestartedProxies
 from splitbrain.harness.run.workers.attached_load import is_any_server_full, recover_without_clients
 from splitbrain.harness.store.plan import Plan
 

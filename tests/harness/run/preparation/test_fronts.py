@@ -19,13 +19,13 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.records.fronts import Front, ProxyContainer, Way
+from splitbrain.harness.run.load import restarted_proxies
 from splitbrain.harness.run.preflight.markers import choose_marker_kind
 from splitbrain.harness.run.preflight.proxy_probe import ProxyProbe
 from splitbrain.harness.run.preparation import fronts
 from splitbrain.harness.run.preparation.run_commands import list_other_options
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.run.preparation.way_in import WayIn, choose_way_in
-from splitbrain.harness.run.recovery import restarted_proxies
 
 PRIMARY, REPLICA, FOREIGN, CLOSED, LOCKED = "primary", "replica", "foreign", "closed", "locked"
 SERVER = Node("db", 0, label="db")
