@@ -14,6 +14,7 @@ from splitbrain.harness.store.accepted_rows import name_gap
 from splitbrain.harness.store.assessment import AssessmentRecord
 
 CANNOT_PLAY, GAP_ACCEPTED = "cannot-play", "gap-accepted"
+NO_REST_HINT = "provide what the table says is missing, and run it again"
 
 
 def judge_untested(record: AssessmentRecord) -> Iterator[Ruling]:
@@ -37,5 +38,5 @@ def judge_unplayable_rows(record: AssessmentRecord) -> Iterator[Ruling]:
         words = [word for word in record.nemesis if word not in failures] if selected.difference(failures) else []
     else:
         words = [*record.nemesis, *(f"-{name}" for name in failures)]
-    hint = f"to test the rest on this machine: --nemesis {','.join(words)}" if words else "use another machine"
+    hint = f"to test the rest on this machine: --nemesis {','.join(words)}" if words else NO_REST_HINT
     yield Doubt(CANNOT_PLAY, Reason(CANNOT_PLAY, f"{format_name_list(failures)} could not be played here", hint=hint))

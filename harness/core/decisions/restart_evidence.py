@@ -33,12 +33,14 @@ class RestartEvidence(msgspec.Struct, frozen=True):
     against_absence  why another container may not outlast a node that is cut off, paused or slow
     settings         those that the servers have after a restart, as a copy has shown
     pending          the consequences for which a run would first try a copy, which `look` does not
+    way_out          what to do instead of naming a kill, if that would be refused too
     """
 
     against_restart: str = NOT_TRIED
     against_absence: str = ""
     settings: Settings = {}
     pending: tuple[Consequence, ...] = ()
+    way_out: str = ""
 
     def list_doubts(self, present: Settings) -> dict[str, str]:
         """Return consequence of a fault -> why the project may not return from it, given the settings that its servers have now."""

@@ -72,7 +72,7 @@ def gather_evidence(plan: Plan, project: ProjectReport, system: SystemReport | N
     else:
         observed = _observe(plan, system, running, containers)
     against_restart, against_absence = against_restart or observed.against_restart, against_absence or observed.against_absence
-    return replace(observed, against_restart=against_restart, against_absence=against_absence)
+    return replace(observed, against_restart=against_restart, against_absence=against_absence, way_out=running.explain_kill_ban())
 
 
 def read_surroundings(nodes: Sequence[str]) -> RunningProject:
@@ -131,7 +131,7 @@ def chooses_faults(plan: Plan, has_default_faults: bool) -> bool:
 def announce_evidence(evidence: RestartEvidence, system: SystemReport) -> None:
     """Say which faults the evidence rules out."""
     if lines := describe_evidence(evidence, system):
-        print_notices([*(f"note: {line}" for line in lines), f"hint: {WAYS_OUT}"])
+        print_notices([*(f"note: {line}" for line in lines), f"hint: {evidence.way_out or WAYS_OUT}"])
 
 
 def describe_evidence(evidence: RestartEvidence, system: SystemReport) -> list[str]:

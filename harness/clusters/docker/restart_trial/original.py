@@ -16,6 +16,7 @@ from splitbrain.harness.clusters.docker.copies.project.resolve import ALL_PROFIL
 from splitbrain.harness.clusters.docker.engine.engine import ROLE, Engine
 from splitbrain.harness.clusters.docker.engine.labels import NUMBER, ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.facts.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.facts.shared_namespaces import find_shared_namespaces
 from splitbrain.harness.core.protocols.copies import CopySource
 
@@ -62,6 +63,10 @@ class RunningProject:
         if self.outsiders:
             return f"{self.outsiders[0]} shares a network or a namespace with the servers, but is no service of their project"
         return ""
+
+    def explain_kill_ban(self) -> str:
+        """Return why a server is not killed even if the user names that fault, and what to do instead; or ""."""
+        return explain_ban("process", (self.containers[name] for name in self.nodes))
 
     def find_source(self) -> CopySource:
         """Return the files that the project was started from; false if one is missing."""

@@ -170,3 +170,13 @@ def test_look_starts_no_copy_and_suggests_no_command_that_skips_the_trial(projec
     assert main(["look", "--compose", "shop", "--json"]) == 0
     (system,) = json.loads(capsys.readouterr().out)["systems"]
     assert system["evidence"] and system["faults"] == ["partition", "pause"] and not project.trial.called
+
+
+@pytest.mark.parametrize("labels", [{}, {"com.docker.swarm.task.id": "1"}])
+def test_the_hint_offers_to_name_a_kill_only_where_that_is_allowed(project, capsys, labels):
+    for inspected in project.running.containers.values():
+        inspected["Config"]["Labels"] |= labels
+    project.trial.return_value = STAYS_DOWN
+    list_chosen(project)
+    printed = " ".join("".join(capsys.readouterr()).split())
+    assert ("--nemesis default,kill" in printed, "Swarm" in printed) == (not labels, bool(labels))
