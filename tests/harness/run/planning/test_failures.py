@@ -5,9 +5,11 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.harness.core.decisions.node_roles import Topology
 from splitbrain.harness.core.failures import FAILURES
+from splitbrain.harness.core.records.fronts import ProxyContainer
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
@@ -90,3 +92,10 @@ def test_every_declaration_gives_a_schedule_and_words(failure, roles):
 def test_no_two_failures_share_a_name_or_their_words():
     layout = set_up_failure("power-cut", "redis", ["primary", "replica"]).describe_layout()
     assert len({failure.name for failure in FAILURES}) == len({failure.describe(layout) for failure in FAILURES}) == len(FAILURES)
+
+
+@pytest.mark.parametrize(("fails_over", "steps"), [(True, ["stop", "proxies", "others"]), (False, ["stop", "others", "stop", "proxies"])])
+def test_the_proxies_restart_during_an_absence_in_which_the_store_can_serve(fails_over, steps):
+    setup = set_up_failure("restart-while-away", "redis", ["primary", "replica"], fails_over, max_outage="10s")
+    setup.plan.admission = replace(setup.plan.admission, proxies=(ProxyContainer("n3", "proxy", (6379,)),))
+    assert [line.params.get("meanwhile", line.fault) for line in setup.schedule(["n1", "n2", "n3"]).lines] == steps
