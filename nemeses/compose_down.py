@@ -5,10 +5,11 @@ Kinds         By default it hits all containers of the project, whatever `target
               With `apply`, there is no `down`: `up` applies the override of --apply, and replaces only the containers that it changes. The
               override's steps before `up` begin the fault. That works once for each copy.
 Mechanism     Compose stops the containers. They are removed, with each volume that the original would not get back: anonymous ones, those
-              of an image's VOLUME, and those that the copy has added. Compose then starts new ones, at any addresses, and repeats the jobs.
+              of an image's VOLUME, and those that the copy has added. Each network without a fixed subnet gets another, unless it is
+              external. Compose then starts new containers, and repeats the jobs.
 Proof         the Engine has removed each container. Exercised: the same.
 Undone by     `up`. No heal starts what that leaves down. Erased data stays erased.
-Cannot reach  anything but a copy; the networks, which stay. It is skipped while another fault is active. Afterwards, the volumes that were
+Cannot reach  anything but a copy; an image's tag that has moved. It is skipped while another fault is active. Afterwards, the volumes that were
               replaced are on no disk that can fail.
 """
 

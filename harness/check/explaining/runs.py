@@ -21,7 +21,7 @@ from splitbrain.harness.check.interface.inside import add_inside_gaps
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.losses.fault_costs import add_fault_costs
-from splitbrain.harness.check.remedies.addresses import add_address_fixes
+from splitbrain.harness.check.remedies.addresses import add_address_fixes, add_subnet_fix
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
 from splitbrain.harness.check.remedies.proxy_starts import add_proxy_start_fixes
@@ -59,6 +59,7 @@ def _add_fixes(evidence: Evidence, results: Results) -> None:
     explain_loss_after_failover(evidence.case, _read_own_plan(evidence).target, results)
     add_address_fixes(evidence.events, results)
     add_proxy_start_fixes(evidence.case, results)
+    add_subnet_fix(evidence.case.context, results)
 
 
 def _add_restarts(evidence: Evidence, results: Results) -> None:

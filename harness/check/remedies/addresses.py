@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
+from ipaddress import ip_address, ip_network
 
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.log_evidence import quote_text
 from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import SubnetsRenewed
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.store.results import Results
 
 MECHANISM = "old-address"
 EXPLAINED_TYPES = frozenset({"not-recovered", "two-primaries", "replicas-differ"})
 FIX_ADDRESSES = "Give each server a fixed address, with ipv4_address on a network that has a subnet"
+USE_NAMES = f"{FIX_ADDRESSES}; or let it store host names instead"
+OCTET = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
+IPV4_ADDRESS = re.compile(rf"(?<![\d.]){OCTET}(?:\.{OCTET}){{3}}(?!\.?\d)", re.ASCII)
 PROXY_ACTION = (
     "Let the proxy look the name up again, as with `resolvers` in HAProxy or `resolver 127.0.0.11 valid=10s` in nginx; "
     "or give each server an ipv4_address"
@@ -30,6 +39,24 @@ NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or cod
 def add_address_fixes(events: Events, results: Results) -> None:
     """Add the fixes for a new address to those that the results already have."""
     results.fixes.extend(select_address_fixes(events, results.broken))
+
+
+def add_subnet_fix(context: CheckContext, results: Results) -> None:
+    """Name the new subnet as the cause of a broken system if a node goes on logging an address of the former one."""
+    renewed, lines = context.log.first(SubnetsRenewed), context.service_lines
+    is_explained = any(fix.change == NEEDS_SUBNET for fix in results.fixes)
+    if renewed is None or lines is None or is_explained or EXPLAINED_TYPES.isdisjoint(results.broken):
+        return
+    lost = [ip_network(subnet) for subnet in renewed.former if subnet not in renewed.present]
+    # Many servers mention their stored addresses as they start, and then find the new ones.
+    halfway = (renewed.time + context.log.end) // 2
+    for line in lines.between(halfway, context.log.end):
+        for address in IPV4_ADDRESS.findall(line.text):
+            if any(ip_address(address) in subnet for subnet in lost):
+                says = f"`down` and `up` brought another subnet, but {line.node} still uses the former address {address}"
+                says += f"; it{LOGGED_MARKER}{quote_text(line.text)}"
+                results.fixes.append(Fix(says, USE_NAMES, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET))
+                return
 
 
 def select_address_fixes(events: Events, broken: Collection[str]) -> list[Fix]:

@@ -178,6 +178,13 @@ class ProjectDown(Event, frozen=True, tag="project-down"):
     storage: ProjectStorage
 
 
+class SubnetsRenewed(Event, frozen=True, tag="subnets-renewed"):
+    """After `down`, the networks without a fixed subnet were created anew."""
+
+    former: list[str]
+    present: list[str]
+
+
 class RecreationDoubt(Event, frozen=True, tag="recreation-doubt"):
     """The run itself may be why the project did not work after `down` and `up`."""
 

@@ -1,7 +1,7 @@
 """Does to a copy what `down` and `up` would do to the original. All calls block, and Docker's exceptions propagate.
 
-Compose stops and starts the containers, so their order, hooks and jobs are its own. But `down` itself would remove the networks that the
-copy's firewall guards, and keep the volumes that only the copy has named. So the containers and those volumes are removed here.
+Compose stops and starts the containers, so their order, hooks and jobs are its own. But `down` itself would keep the networks and volumes
+that only the copy has named. So the containers and those volumes are removed here, and `subnets.py` replaces the networks.
 """
 
 from __future__ import annotations

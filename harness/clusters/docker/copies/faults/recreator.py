@@ -10,6 +10,7 @@ from functools import partial
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.copies.faults.down_up import CopyProject
 from splitbrain.harness.clusters.docker.copies.faults.limited_calls import LimitedCalls
+from splitbrain.harness.clusters.docker.copies.faults.subnets import CopySubnets
 from splitbrain.harness.clusters.docker.copies.start.waiting import ReadinessWait
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
@@ -17,7 +18,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.cluster import LeftBroken
 from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.events.projects import ProjectDown, RecreationDoubt
-from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import RECREATION_EFFECT, STEP_LIMIT_S
@@ -37,6 +38,7 @@ class CopyRecreator:
     ) -> None:
         self._engine, self._copy, self._cluster, self._containers, self._leave_down = engine, copy, cluster, containers, leave_down
         self._project = CopyProject(engine, copy, cluster.spec.owner_pid)
+        self._subnets = CopySubnets(engine, copy, cluster.spec.owner_pid)
         self._emit = cluster.spec.emit
         self._calls = LimitedCalls(engine, lambda: cluster.is_hurried)
         self._lock = asyncio.Lock()  # the final heal may begin during the `down`
@@ -50,7 +52,7 @@ class CopyRecreator:
         return Mechanism(RECREATION_EFFECT, works=False, why=why) if why else RECREATION
 
     async def take_down(self, token: str) -> Evidence:
-        """Stop and remove all containers."""
+        """Stop and remove all containers, and replace the networks."""
         async with self._lock:
             storage = await self._calls.call("inspecting the copy", self._project.describe_storage)
             self._jobs_s = await self._calls.call("inspecting the copy", self._project.measure_jobs_s)
@@ -61,6 +63,7 @@ class CopyRecreator:
             try:
                 await self._calls.call_with_limit("stopping the copy", self._stop, STEP_LIMIT_S)
                 await self._calls.call("removing the copy's containers", self._project.remove)
+                await self._renew_subnets()
             except SplitbrainError as error:
                 self._emit(RecreationDoubt(error.seen))
                 raise
@@ -68,6 +71,13 @@ class CopyRecreator:
             self._emit(ProjectDown(storage))
         nodes = self._cluster.nodes
         return {"mechanism": RECREATION.name, "in_place": True, "nodes": {node.name: {"in_place": True} for node in nodes}}
+
+    async def _renew_subnets(self) -> None:
+        renewed = await self._calls.call("replacing the copy's networks", self._subnets.renew)
+        if renewed.former:
+            self._emit(renewed)
+        if kept := sorted(set(renewed.former) & set(renewed.present)):
+            self._emit(Untested(says=f"`up` got the subnet {', '.join(kept)} again, since the Engine had no other, so a new one is untested"))
 
     def _stop(self, cancel: threading.Event) -> None:
         events, names = self._containers.events, [node.name for node in self._cluster.nodes]

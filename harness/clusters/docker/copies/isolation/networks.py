@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import LABEL, RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.network.firewall import make_bridge_prefix
 from splitbrain.harness.core.errors import SetupError
@@ -23,6 +23,7 @@ DEFAULT_BRIDGE = "sb-bridge"  # the key of the network that stands for Docker's 
 # is named explicitly is asked from inside the container, where this one refuses at once. `resolver.py` then puts its own in its place.
 NO_RESOLVER = "127.0.0.254"
 ENGINE_RESOLVER, LOOPBACK_SUBNETS = "127.0.0.11", ("127.0.0.0/8", "::1/128")
+UNPINNED_LABEL = f"{LABEL}.unpinned"  # on a network that `down` would remove, and whose subnet Docker chooses
 CREATED_NETWORKS = "x-created-networks"  # the section with the settings of those that Compose gets as external ones
 
 
@@ -133,6 +134,8 @@ def _make_network(blueprint: Blueprint, key: str, original: Model, index: int) -
         blueprint.notes.append(f"the {driver} network {key} is a private bridge in the copy, with other addresses")
     elif pools := original.get("ipam", {}).get("config"):
         network["ipam"] = {"config": pools}
+    elif key != DEFAULT_BRIDGE and original.get("enable_ipv4") is not False:  # Docker's SDK cannot create a network without IPv4
+        network["labels"][UNPINNED_LABEL] = "1"
     return network
 
 
