@@ -8,7 +8,8 @@ Kinds         unsynced = "lost": only what was synced stays; with journal = "wri
               "journal": nothing; "metadata": nothing, even if the file was renamed over another. `seed` selects the parts (0: from the
               run's seed). `for`: how long the node stays down. Several nodes are all frozen first, then lose power at the same moment.
               With `hold_syncs`, each thread that begins a sync is held, and the power fails that long after the first (without one, after a
-              second). That uses ptrace, and only on nodes that the run starts locally or in Docker.
+              second). That uses ptrace, and only on nodes that the run starts locally or in Docker. With `host`, all other containers
+              of a copy are killed right afterwards. They come back at their addresses, and are judged as after `host_restart`.
 Mechanism     the data is on a file system of the node's own (ext4 on a loop device) from the run's start; with
               noauto_da_alloc if the schedule has "metadata". All processes are stopped; FS_IOC_SHUTDOWN on each disk; SIGKILL; the disk is
               mounted again, which replays its journal; the parts that survive are written back; the node starts when the fault ends. The
@@ -34,10 +35,13 @@ from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT
 from splitbrain.harness.core.records.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.schedule.random_values import alternatives
+from splitbrain.nemeses.shared.host_power_cut import HostPowerCut
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
+from splitbrain.nemeses.shared.reboot import MAX_BOOT_S, MAX_MANUAL_START_S
 from splitbrain.nemeses.shared.stalls import STALL_BOUNDS_S, crash_stalled
 
 MAX_SEED = (1 << 31) - 1
@@ -57,7 +61,12 @@ class Power(Fault):
         "unsynced": Option("lost", "what becomes of unsynced data", ("lost", "torn", "reordered", "metadata", "journal", "data", "kept")),
         "seed": Option(0, "selects the parts that survive; 0 uses the run's seed", bounds=(0, MAX_SEED)),
         "hold_syncs": Option(None, "how long the nodes' syncs hang before the cut", bounds=STALL_BOUNDS_S, is_time=True),
+        "host": Option(False, "on a copy, also kill all other containers, and leave their start to the restart policies"),
     }
+    extra_heal_s: ClassVar[float] = MAX_BOOT_S + MAX_MANUAL_START_S
+
+    def __init__(self) -> None:
+        self._host_cuts: dict[str, HostPowerCut] = {}  # by fault id
 
     def needs(self, params: Mapping[str, Any]) -> list[str]:
         """Return what these parameters need from the cluster besides `effect`."""
@@ -73,13 +82,41 @@ class Power(Fault):
         if request["unsynced"] not in ("lost", "data"):
             request |= {name: params[name] for name in ("part", "writes", "focus") if name in params}  # a sweep names the state
             request |= {"journal": "written", "seed": params.get("seed") or view.rng.randint(1, MAX_SEED)}
+        host_cut = await _prepare_host_cut(plane, token, view) if params.get("host") else None
         cut = partial(plane.disk, token, targets, power=request)
         evidence = await crash_stalled(plane, token, targets, view, "syncs", params.get("hold_syncs") or 0, cut)
         for report in evidence.get("nodes", {}).values():
             if "state" in report:
                 report["state"] |= describe_state(report["state"])
+        if host_cut is not None and evidence["in_place"]:
+            plane.owe(token, host_cut.start_others)
+            if survivors := await host_cut.kill_others(evidence["nodes"]):
+                evidence = {**evidence, "in_place": False, "why": f"{', '.join(survivors)} still ran after SIGKILL"}
+            else:
+                self._host_cuts[token] = host_cut
         return await verify_or_skip(plane, token, {**evidence, "replay": {"seed": request["seed"]}} if "seed" in request else evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Start the nodes that no other fault keeps down."""
-        return await undone(plane, token)
+        """Start the nodes that no other fault keeps down. If the whole host has lost power, then boot it, and record what stays down."""
+        host_cut = self._host_cuts.pop(token, None)
+        if host_cut is None:
+            return await undone(plane, token)
+        plane.owe(token, host_cut.start_prerequisites)
+        try:
+            outcome = await undone(plane, token)
+        finally:
+            plane.owe(token, host_cut.start_the_rest, leaving=host_cut.retrying_nodes)
+        await host_cut.boot()
+        await plane.undo(token)
+        return outcome
+
+
+async def _prepare_host_cut(plane: FaultPlane, token: str, view: View) -> HostPowerCut | None:
+    """Return None unless the nodes are part of a project whose host can be restarted."""
+    restarter = view.cluster.restarter if view.cluster is not None else None
+    mechanism = (await plane.mechanisms()).get(HOST_RESTART_EFFECT)
+    if restarter is None or view.running is None or mechanism is None or not mechanism.works:
+        return None
+    host_cut = HostPowerCut(token, restarter, view.running, await restarter.describe_host())
+    await host_cut.note_state()
+    return host_cut

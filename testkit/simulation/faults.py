@@ -72,7 +72,9 @@ class SimulatedFaults:
 
     async def undo(self, token: str) -> UndoEvidence:
         if token in self._owed:
-            return await self._owed.pop(token)()
+            evidence = await self._owed.pop(token)()
+            if token not in self._world.conditions.effects:
+                return evidence
         self._world.advance()
         self._world.lift(token)
         return {"mechanism": MECHANISM, "in_place": True, "exercised": True}

@@ -13,6 +13,7 @@ SYNC_LAG_S = 0.6  # how old it is when it reaches the disk, unless the server wa
 NEWS_LAG_S = 0.3  # how long a deposed primary is in touch with the others before it learns of its successor
 START_S = 0.5  # from the start of a server until it answers
 STUCK_LINE = "no base backup, trying again"
+LOCK_LINE = "FATAL pidfile exists, another instance running?"
 CRASH_LINE = "LOG:  WAL writer process (PID 15) was terminated by signal 11: Segmentation fault"
 Mishap = Literal["overload", "crash", "loss"]
 
@@ -46,6 +47,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
     mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
+    clears_lock    a pooler beside the servers starts although a kill has left its pid file; otherwise it only repeats LOCK_LINE
     has_volumes    False if its project has neither volumes nor restart policies
     steady_timers  a primary's timers are monotonic; otherwise they wait for a wall clock that has jumped back
     checks_space   a primary with a full disk refuses writes; otherwise it acknowledges and drops them
@@ -86,6 +88,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log: bool = True
     resyncs: bool = True
     mounts_data: bool = True
+    clears_lock: bool = True
     has_volumes: bool = True
     steady_timers: bool = True
     checks_space: bool = True

@@ -45,6 +45,12 @@ class Engine:
     def __init__(self, programs):
         self.programs, self.events, self.booted, self.by_hand = programs, [], [], {}
 
+    async def note_ports(self, names):
+        pass
+
+    async def read_last_words(self, name):
+        return ""
+
     async def shut_down(self, token, names):
         for name in names:
             self.programs[name].started = None

@@ -3,6 +3,7 @@
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.check.remedies.crash_loops import REMOVE_LEFTOVER
 from splitbrain.harness.check.remedies.restart_policies import COST
 from testkit.simulation import target
 from testkit.simulation.running import assess
@@ -78,3 +79,15 @@ def test_the_cure_costs_more_where_a_quick_restart_could_empty_the_replicas(tmp_
     monkeypatch.setattr(target, "UNSYNCED", sb.Risk((mechanism,), "writes stay in memory", "Set syncs"))
     (cure,) = play_rows(tmp_path, Store(nodes=nodes, restart="no", syncs=False), "reboot").rows["reboot"].cures
     assert (cure.cost != COST) is is_cautioned
+
+
+def test_a_pooler_that_a_kill_keeps_from_starting_survives_a_reboot_but_no_power_cut(tmp_path):
+    assessment = play_rows(tmp_path, Store(nodes=1, clears_lock=False), "reboot,power-cut", "-o", "ready_timeout=5")
+    assert {failure: (row.valid, row.left_down) for failure, row in assessment.rows.items()} == {
+        "reboot": (True, []),
+        "power-cut": (False, ["pooler"]),
+    }
+    part = assessment.get_part("power-cut")
+    (fix,) = part.results.fixes
+    assert (part.truth.left_down, part.results.broken, fix.action) == (["pooler"], ["stays-down"], REMOVE_LEFTOVER)
+    assert "pidfile exists" in fix.says

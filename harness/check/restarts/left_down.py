@@ -18,7 +18,6 @@ from splitbrain.harness.core.records.restarts import KILLED_CODE, Host, RestartP
 from splitbrain.harness.store.results import Results
 
 KILLING_FAULTS = ("kill", "restart")
-POWER_CUT_CODE = 255
 
 
 def add_left_down(results: Results, context: CheckContext, timeline: Timeline) -> None:
@@ -67,7 +66,7 @@ def _find_exit_code(host: Host, fault: FaultInterval) -> int | None:
     if not fault.in_place:
         return None
     if fault.impact.cuts_power:
-        return POWER_CUT_CODE if host.fails_at_power_cut else 0
+        return host.power_cut_code
     return KILLED_CODE if fault.kind in KILLING_FAULTS else None
 
 

@@ -1,4 +1,4 @@
-"""Judges a reboot: `stays-down` is a needed service that Docker alone did not bring back.
+"""Judges the boot after a reboot or a power cut: `stays-down` is a needed service that Docker alone did not bring back.
 
 A project that has restart policies has asked to come back, so there it is an anomaly. One without any has not. It only pays a cost, which
 fails under --max-outage, since that outage would never end. `Host.list_needed` says which services are needed.
@@ -12,14 +12,17 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.remedies.crash_loops import suggest_repair
 from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
 from splitbrain.harness.check.restarts.left_down import add_cure, note_left_down
+from splitbrain.harness.check.timeline.log_evidence import quote_text
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.records.restarts import STAYS_DOWN, Absentee, Boot, Fate, Host
+from splitbrain.harness.core.records.restarts import REBOOT, STAYS_DOWN, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
 
@@ -34,6 +37,7 @@ class Absence(NamedTuple):
     service: str
     cause: str
     absentee: Absentee
+    occasion: str
 
     @property
     def is_certain(self) -> bool:
@@ -50,10 +54,10 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
     failing = {each.service: each for each in absences if each.is_certain and (each.host.has_policies or context.max_outage)}
     if failing:
         anomalies = [_make_anomaly(absence) for absence in failing.values()]
-        reason = Reason(STAYS_DOWN, f"Docker would leave {', '.join(failing)} down after a reboot")
+        reason = Reason(STAYS_DOWN, f"Docker would leave {', '.join(failing)} down after a {next(iter(failing.values())).occasion}")
         return {STAYS_DOWN: Verdict(False, anomalies=anomalies, counts={STAYS_DOWN: len(anomalies)}, reasons=[reason])}
     if doubtful := [absence for absence in absences if not absence.is_certain]:
-        headline = f"nothing shows whether {doubtful[0].service} comes back after a reboot"
+        headline = f"nothing shows whether {doubtful[0].service} comes back after a {doubtful[0].occasion}"
         return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, doubtful[0].cause, UNDECIDED_HINT)])}
     # A busy machine spaces the retries out, so they last longer than they would on the user's.
     if escapes := list(_describe_escapes(_read_overloaded_boots(context.log))):
@@ -73,9 +77,12 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
         return
     host = absences[0].host
     note_left_down(results, host, [absence.container for absence in absences if absence.host is host], context.servers)
+    loops = {each.service: each for each in absences if each.absentee.fate is Fate.LOOPS}
+    results.fixes += [suggest_repair(each.cause, each.absentee.line) for each in loops.values()]
+    unstarted = [each for each in absences if each.service not in loops]
     if STAYS_DOWN not in results.broken:
         add_cure(results, host, context.log)
-    elif fix := suggest_policy(host, context.log, _join_causes(absences)):
+    elif unstarted and (fix := suggest_policy(host, context.log, _join_causes(unstarted))):
         results.fixes.append(fix)
 
 
@@ -89,7 +96,7 @@ def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
         for name, policy in boot.retried.items():
             (service,) = boot.host.name_services([name])
-            yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the reboot"
+            yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the {boot.occasion}"
 
 
 def _read_overloaded_boots(events: Events) -> list[Boot]:
@@ -123,23 +130,25 @@ def _list_absences(boots: Sequence[Boot]) -> Iterator[Absence]:
             absentee = boot.absent.get(name)
             if absentee is not None:
                 (service,) = boot.host.name_services([name])
-                cause = _describe_cause(boot.host, service, absentee)
-                yield Absence(boot.host, name, service, cause, absentee)
+                cause = _describe_cause(boot, service, absentee)
+                if absentee.line:
+                    cause += f"; it{LOGGED_MARKER}{quote_text(absentee.line)}"
+                yield Absence(boot.host, name, service, cause, absentee, boot.occasion)
 
 
-def _describe_cause(host: Host, service: str, absentee: Absentee) -> str:
+def _describe_cause(boot: Boot, service: str, absentee: Absentee) -> str:
     policy = absentee.policy
-    if absentee.fate is Fate.UNDECIDED:
+    if absentee.fate in (Fate.UNDECIDED, Fate.LOOPS):
         return f"{service} {absentee.says}"
     if not policy.is_set:
         return describe_missing_policy([service])
     if absentee.code == 0:
-        when = "at the shutdown" if absentee.fate is Fate.NOT_STARTED else "after the boot"
+        when = _describe_end(boot.occasion) if absentee.fate is Fate.NOT_STARTED else "after the boot"
         return _describe_clean_exit([service], when)
     retries = format_count(policy.max_retries, "retry", "retries")
     if absentee.fate is Fate.NOT_STARTED:
         return f"{service} had already spent its {retries}"
-    if awaited := host.name_services(absentee.awaited):
+    if awaited := boot.host.name_services(absentee.awaited):
         return f"{service} spent its {retries} before {', '.join(awaited)} {'was' if len(awaited) == 1 else 'were'} ready"
     return f"{service} spent its {retries}, and last exited with {absentee.code}"
 
@@ -152,9 +161,13 @@ def _join_causes(absences: Sequence[Absence]) -> str:
     if without:
         causes.append(describe_missing_policy(sorted({each.service for each in without})))
     if clean:
-        causes.append(_describe_clean_exit(sorted({each.service for each in clean}), "at the shutdown"))
+        causes.append(_describe_clean_exit(sorted({each.service for each in clean}), _describe_end(clean[0].occasion)))
     causes += [each.cause for each in absences if each not in (*without, *clean)]
     return "; ".join(dict.fromkeys(causes))
+
+
+def _describe_end(occasion: str) -> str:
+    return "at the shutdown" if occasion == REBOOT else f"at the {occasion}, as this Engine records it"
 
 
 def _describe_clean_exit(services: Sequence[str], when: str) -> str:
@@ -162,7 +175,7 @@ def _describe_clean_exit(services: Sequence[str], when: str) -> str:
 
 
 def _make_anomaly(absence: Absence) -> Anomaly:
-    message = f"{absence.service} stays down after a reboot: {absence.cause}"
+    message = f"{absence.service} stays down after a {absence.occasion}: {absence.cause}"
     if not absence.host.has_policies:
         message += ", so the outage would outlast any --max-outage"
     return Anomaly(STAYS_DOWN, message, witness={"service": absence.service, "says": absence.cause})
@@ -173,12 +186,12 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
         needed = boot.host.list_needed()
         if services := boot.host.name_services(name for name in boot.absent if name not in needed):
-            yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy"
+            yield f"a {boot.occasion} leaves {', '.join(services)} down, for lack of a restart policy"
 
 
 def _note_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:
     """Mention the new addresses if the system did not recover. Nothing shows that they are the cause, so they get no fix."""
-    services = sorted({service for boot in boots for service in _list_moved_services(boot)})
+    services = sorted({service for boot in boots if not boot.after_power_cut for service in _list_moved_services(boot)})
     has_recovered = not events.has(NotRecovered)
     if not services or results.valid is True or results.fixes or (has_recovered and list(results.broken) == [STAYS_DOWN]):
         return

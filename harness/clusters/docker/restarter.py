@@ -15,10 +15,13 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError
 from splitbrain.harness.clusters.docker.attached.restart_policies import read_host
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.copies.start.waiting import FIRST_RANDOM_PORT
-from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error
+from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error, run_labels
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
 from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces
+from splitbrain.harness.clusters.docker.network.address_restore import AddressRestorer, NetworkAddresses, read_addresses
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.nodes.watch import read_last_line
 from splitbrain.harness.clusters.docker.project_stop import stop_at_once
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.faults import Mechanism
@@ -28,6 +31,7 @@ from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.records.restarts import Boot, Host, read_restart_policy
+from splitbrain.harness.core.util.deadlines import finish_all
 
 TRACED = "servers that are traced for crash points cannot be started by Docker alone"
 
@@ -44,6 +48,7 @@ class DockerRestarter:
     def __init__(self, engine: Engine, cluster: RestartableCluster, containers: NodeContainers, backend: AgentBackend) -> None:
         self._engine, self._cluster, self._containers, self._backend = engine, cluster, containers, backend
         self._former_ports: dict[str, set[int]] = {}  # container -> those on which it listened before the shutdown
+        self._former_addresses: dict[str, Sequence[NetworkAddresses]] = {}  # of the killed containers that are no nodes
         self._listening: set[tuple[str, str]] = set()  # (container, the time of a start)
 
     def list_mechanisms(self, shared: NodeSharedNamespaces, is_traced: bool) -> list[Mechanism]:
@@ -65,8 +70,18 @@ class DockerRestarter:
     async def describe_host(self) -> Host:
         return await asyncio.to_thread(read_host, self._engine, self._cluster, self._cluster.spec.attach.copy)
 
-    async def shut_down(self, token: str, names: Sequence[str]) -> None:
+    async def note_ports(self, names: Sequence[str]) -> None:
         await asyncio.to_thread(self._note_ports, names)
+
+    async def kill(self, token: str, names: Sequence[str]) -> None:
+        await finish_all(asyncio.to_thread(self._kill, name) for name in names)
+
+    async def read_last_words(self, name: str) -> str:
+        with self._engine.translate_errors(f"reading the log of {name}"):
+            inspection = (await asyncio.to_thread(self._inspect, [name])).get(name)
+        return await asyncio.to_thread(read_last_line, self._engine, inspection) if inspection else ""
+
+    async def shut_down(self, token: str, names: Sequence[str]) -> None:
         await asyncio.to_thread(stop_at_once, self._engine, self._containers, self._cluster.nodes, names)
 
     async def boot(self, token: str, names: Sequence[str]) -> Mapping[str, str]:
@@ -79,7 +94,7 @@ class DockerRestarter:
     async def start_by_hand(self, token: str, names: Sequence[str]) -> None:
         nodes = {node.label: node.name for node in self._cluster.nodes}
         await self._backend.start_again([nodes[name] for name in names if name in nodes])
-        await asyncio.to_thread(self._start_at_once, [name for name in names if name not in nodes])
+        await asyncio.to_thread(self._start_at_former_addresses, [name for name in names if name not in nodes])
 
     async def observe(self, names: Sequence[str]) -> Mapping[str, Sighting]:
         return await asyncio.to_thread(self._observe, names)
@@ -125,6 +140,21 @@ class DockerRestarter:
         with self._engine.translate_errors("reading the containers' ports"):
             listening = read_listening_ports(self._engine, self._inspect(names))
         self._former_ports |= {name: {port for port in ports if port < FIRST_RANDOM_PORT} for name, ports in listening.items()}
+
+    def _kill(self, name: str) -> None:
+        if (node := self._find_node(name)) is not None:
+            self._containers.kill(node)
+            return
+        with self._engine.translate_errors(f"killing {name}"), contextlib.suppress(NotFound):
+            self._former_addresses[name] = read_addresses(self._engine.api.inspect_container(name))
+            with contextlib.suppress(APIError):  # it has just ended; the caller sees whether it is down
+                self._engine.api.kill(name, "SIGKILL")
+
+    def _start_at_former_addresses(self, names: Sequence[str]) -> None:
+        labels = run_labels(self._cluster.run_id, self._cluster.spec.owner_pid, "holds")
+        wanted = {name: self._former_addresses.pop(name, ()) for name in names}
+        with self._engine.translate_errors("starting containers"):
+            AddressRestorer(self._engine, labels, helper_tag()).start(wanted, self._engine.api.start)
 
     def _start_at_once(self, names: Sequence[str]) -> dict[str, str]:
         with ThreadPoolExecutor(len(names) or 1, "boot") as pool:

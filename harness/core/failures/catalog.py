@@ -243,8 +243,8 @@ FAILURES = (
     Failure(
         name="power-cut",
         says="{all_lose} power",
-        manual="All nodes are killed at once, and their disks drop what was not synced.",
-        steps=lambda layout: [{"fault": "power", "target": "all", "for": RESTART_S}],
+        manual="All containers are killed, and the nodes' disks drop what was not synced. [Restart policies](#reboots-and-crashes) decide the rest.",
+        steps=lambda layout: [{"fault": "power", "host": True, "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="only a copy has disks that can lose power: --compose FILE",
         must_be_named=False,
@@ -256,7 +256,7 @@ FAILURES = (
     Failure(
         name="recreate",
         says="compose down and up are run",
-        manual="`docker compose down`, and then `up`. Only named volumes and bind mounts keep their data.",
+        manual="`docker compose down`, and then `up`, in another subnet. Only named volumes and bind mounts keep their data.",
         steps=lambda layout: [{"fault": "compose_down", "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="it removes all containers, so it needs a copy: --compose FILE",

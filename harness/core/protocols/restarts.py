@@ -45,6 +45,18 @@ class Restarter(Protocol):
         """Return the containers that are running now. On a running project, these are only the tested ones."""
         ...
 
+    async def note_ports(self, names: Sequence[str]) -> None:
+        """Remember on which ports these listen, to tell later whether they are ready."""
+        ...
+
+    async def kill(self, token: str, names: Sequence[str]) -> None:
+        """Send SIGKILL to these containers at once. They stay down."""
+        ...
+
+    async def read_last_words(self, name: str) -> str:
+        """Return the line with which a container has ended, with secrets masked; "" if there is none."""
+        ...
+
     async def shut_down(self, token: str, names: Sequence[str]) -> None:
         """Stop these containers at once, each with its own signal and grace period, and without Compose's hooks."""
         ...
@@ -54,7 +66,7 @@ class Restarter(Protocol):
         ...
 
     async def start_by_hand(self, token: str, names: Sequence[str]) -> None:
-        """Start these as their owner would."""
+        """Start these as their owner would. After `kill`, they get their former addresses."""
         ...
 
     async def observe(self, names: Sequence[str]) -> Mapping[str, Sighting]:

@@ -9,8 +9,10 @@ from typing import Any
 import msgspec
 
 STAYS_DOWN = "stays-down"  # the anomaly
+REBOOT = "reboot"  # a boot's usual occasion
 NO_POLICY, ON_FAILURE = "no", "on-failure"
 KILLED_CODE = 137  # the exit code after SIGKILL
+POWER_CUT_CODE = 255  # what newer Engines record for a container that was running when its host lost power
 RESTART_PROGRAM = "restart"  # that of a `Change` whose settings are SERVICE=POLICY
 ANY_EXIT = "any"  # the condition in `deploy.restart_policy` that makes it `always`
 
@@ -87,6 +89,11 @@ class Host(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether the project asks Docker to restart anything."""
         return any(container.policy.is_set for container in self.containers.values())
 
+    @property
+    def power_cut_code(self) -> int:
+        """The exit code by which the Engine applies the policies after a power cut."""
+        return POWER_CUT_CODE if self.fails_at_power_cut else 0
+
     def list_needed(self) -> list[str]:
         """Return the containers that are tested, use the tested system or have a policy, and all that these depend on."""
         return self.add_dependencies(name for name, container in self.containers.items() if container.is_essential)
@@ -117,12 +124,14 @@ class Fate(StrEnum):
     NOT_STARTED  its policy does not start it after its exit at the shutdown
     GAVE_UP      it was started and exited, and its policy does not start it again
     FINISHED     likewise, but it has done its work, as a job does that was still running before
+    LOOPS        its policy starts it again and again, and it exits each time, although all that it may need is there
     UNDECIDED    the wait ended while it might still have come up, or the Engine refused to start it
     """
 
     NOT_STARTED = "not-started"
     GAVE_UP = "gave-up"
     FINISHED = "finished"
+    LOOPS = "loops"
     UNDECIDED = "undecided"
 
 
@@ -132,7 +141,8 @@ class Absentee(msgspec.Struct, frozen=True, omit_defaults=True):
     code     that of its last exit
     policy   as it was then
     awaited  those of the containers that it may need which were not ready when it gave up
-    says     if UNDECIDED: what was seen of it, as a predicate
+    says     if it LOOPS, or is UNDECIDED: what was seen of it, as a predicate
+    line     its last log line, if it has failed without waiting for another
     """
 
     fate: Fate
@@ -140,6 +150,7 @@ class Absentee(msgspec.Struct, frozen=True, omit_defaults=True):
     policy: RestartPolicy = RestartPolicy()
     awaited: tuple[str, ...] = ()
     says: str = ""
+    line: str = ""
 
 
 class Boot(msgspec.Struct, frozen=True):
@@ -150,6 +161,7 @@ class Boot(msgspec.Struct, frozen=True):
     moved    those that got another address
     retried  those that came up only by spending some of a limited number of retries, with their policies
     took_s   the seconds from the starts until this event
+    after_power_cut  the containers were killed, and not stopped
     """
 
     host: Host
@@ -157,3 +169,9 @@ class Boot(msgspec.Struct, frozen=True):
     moved: list[str] = []
     retried: dict[str, RestartPolicy] = {}
     took_s: float = 0.0
+    after_power_cut: bool = False
+
+    @property
+    def occasion(self) -> str:
+        """What came before the boot, as a noun."""
+        return "power cut" if self.after_power_cut else REBOOT

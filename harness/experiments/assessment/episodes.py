@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from splitbrain.harness.core.decisions.followers import is_built_in
 from splitbrain.harness.core.failures import find_failure
+from splitbrain.harness.core.records.restarts import STAYS_DOWN
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.experiments.assessment.logbook import Logbook
@@ -57,7 +58,7 @@ def would_be_found_again(rows: Iterable[AssessedRow]) -> bool:
         # Such a row fills a disk, or changes the deployment: its containers, which of them run, or their addresses. No episode does.
         if failure is not None and failure.spoils_copy and failure.copy_only:
             continue
-        if any(not finding.is_cache_loss for finding in row.findings):
+        if any(not finding.is_cache_loss and finding.type != STAYS_DOWN for finding in row.findings):
             return True
     return False
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.check.remedies import addresses, proxy_starts, restart_policies, retention, rollbacks, volumes
+from splitbrain.harness.check.remedies import addresses, crash_loops, proxy_starts, restart_policies, retention, rollbacks, volumes
 from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
@@ -69,6 +69,7 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
     repairs.FAILED_SAVE: Harm.LOSS,
     restart_policies.MECHANISM: Harm.LEFT_DOWN,
+    crash_loops.MECHANISM: Harm.LEFT_DOWN,
     applied_change.ERASURE: Harm.LOSS,
     applied_change.FAILED_START: Harm.BROKEN_NODE,
     LOGIN_REMOVED: Harm.WRONG_ANSWERS,
