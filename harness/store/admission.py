@@ -21,7 +21,7 @@ class Admission(msgspec.Struct, frozen=True):
     has_room_for_readers  that share also allows the readers beside the load of a row
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
-    unsuitable          fault -> why a run on this system injects it only if the user names it
+    unsuitable          fault -> why a run on this system injects it only if the user names it, or in a row on a copy
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
     has_restart_policy  Docker restarts its primary after a crash; without a primary, each data node
@@ -32,6 +32,7 @@ class Admission(msgspec.Struct, frozen=True):
     without_replica     the containers of `Survey.without_replica`
     controller          the container of `Survey.controller`
     addressing          whether the primary of a copy can get another address
+    odd_members         the containers of a copy's members that are set up differently from the others
     coordination        that of the survey, with the names of containers
     proxies             the containers of a copy through which a trial has reached the system
     untraced            how a start under the tracer has failed, so that this run does without it
@@ -59,4 +60,5 @@ class Admission(msgspec.Struct, frozen=True):
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
     has_chores: bool = False
+    odd_members: tuple[str, ...] = ()
     proxies: tuple[ProxyContainer, ...] = ()

@@ -60,7 +60,9 @@ class Project:
         return site
 
     def _inspect(self, server: Server) -> Container:
-        command = (CONTROLLER_PROGRAM if server is self._world.controller else PROGRAM,)
+        command: tuple[str, ...] = (CONTROLLER_PROGRAM if server is self._world.controller else PROGRAM,)
+        if server is self._world.founder:
+            command += ("--found",)
         process = ("sh", "start.sh") if server.is_stuck else command
         name, networks = f"{PROJECT}_{server.service}_1", {"default": get_address(server.name, server.moves)}
         has_policy = self._world.store.restart != NO_POLICY

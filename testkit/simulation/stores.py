@@ -47,6 +47,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
     mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
+    has_founder    the last server is set up differently from the others
+    founds_once    that server joins the others when it is started again; otherwise it only repeats STUCK_LINE
     clears_lock    a pooler beside the servers starts although a kill has left its pid file; otherwise it only repeats LOCK_LINE
     has_volumes    False if its project has neither volumes nor restart policies
     steady_timers  a primary's timers are monotonic; otherwise they wait for a wall clock that has jumped back
@@ -88,6 +90,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log: bool = True
     resyncs: bool = True
     mounts_data: bool = True
+    has_founder: bool = False
+    founds_once: bool = True
     clears_lock: bool = True
     has_volumes: bool = True
     steady_timers: bool = True

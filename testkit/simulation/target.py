@@ -111,6 +111,7 @@ class SimulatedStore(sb.Target):
             failover_s=FAILOVER_S,
             trouble=problems[0] if problems else "",
             fails_over=world.store.fails_over,
+            unsuitable={"kill": "it may need an operator"} if world.founder else {},
             controller=world.controller.name if world.controller else "",
             coordination=describe_coordination(world),
         )

@@ -26,6 +26,7 @@ class World:
         count = store.shards * store.nodes
         self.servers = {f"n{number}": Server(f"n{number}", f"db{number}") for number in range(1, count + 1)}
         data_nodes = list(self.servers.values())
+        self.founder = data_nodes[-1] if store.has_founder else None
         self.controller = Server(f"n{count + 1}", "controller") if store.controller else None
         if self.controller is not None:
             self.servers[self.controller.name] = self.controller
@@ -180,6 +181,7 @@ class World:
             shard.erase(server, fault)
             self._truth.emptied += [] if shard.list_primaries() else [server.name]
         server.is_stuck = server.is_stuck or (is_follower and not self.store.rejoins)
+        server.is_stuck |= server is self.founder and not self.store.founds_once
         if not server.is_stuck:
             server.serves_at = self._find_tick_after(self.conditions.now + START_S)
 

@@ -10,8 +10,8 @@ from testkit.simulation.comparison import ROUNDING_S, list_mismatches
 from testkit.simulation.running import RATE, assess
 from testkit.simulation.stores import START_S, STUCK_LINE, Store
 
-# test_apply.py has the first. The simulation has no proxies, so test_fronts.py and a Docker test have the second.
-ROWS = [failure.name for failure in FAILURES if failure.name not in ("apply", "proxy-restart")]
+# The first two have files of their own. The simulation has no proxies, so test_fronts.py and a Docker test have the third.
+ROWS = [failure.name for failure in FAILURES if failure.name not in ("apply", "odd-member", "proxy-restart")]
 SOUND = Store(controller=True)
 CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
 UNFENCED = Store(fences=False)
@@ -127,7 +127,7 @@ def test_a_finding_hides_no_row_and_needs_no_episodes(assessed):
     assessment = assessed(CARELESS)
     assert list(assessment.rows) == ROWS
     assert "a fresh start" not in assessment.printed
-    assert [part.failure for part in assessment.results.assessed.not_played] == ["proxy-restart", "episodes"]
+    assert [part.failure for part in assessment.results.assessed.not_played] == ["odd-member", "proxy-restart", "episodes"]
 
 
 def test_a_row_begins_with_the_primary_that_the_last_one_left(assessed):
@@ -180,6 +180,7 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         "replica-restart",
         "replica-absence",
         "primary-freeze",
+        "odd-member",
         "controller-kill",
         "coordinator-down",
         "restart-while-away",

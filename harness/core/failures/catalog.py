@@ -6,6 +6,7 @@ from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
+from splitbrain.harness.core.failures.odd_members import explain_no_odd_member, hit_odd_members
 from splitbrain.harness.core.failures.proxies import PROXY_RESTART, explain_no_proxy, restart_proxies
 from splitbrain.harness.core.failures.resources import fill_disk, step_clock
 from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
@@ -79,6 +80,19 @@ FAILURES = (
         expects=Expectation.TAKEOVER,
         loses_by=("replica-crash",),
         loses_unreplaced_by=("crash",),
+    ),
+    Failure(
+        name="odd-member",
+        says="an odd member restarts",
+        manual="Each member that is [set up differently](#odd-members) from the others is stopped and started, and then killed and started.",
+        steps=hit_odd_members,
+        needs=(explain_no_odd_member,),
+        copy_only="such a member may never rejoin, so it needs a copy: --compose FILE",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RECOVERY,
+        loses_by=("replica-crash",),
+        loses_unreplaced_by=(),
     ),
     Failure(
         name="primary-crash",

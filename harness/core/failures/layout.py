@@ -23,6 +23,7 @@ class Layout(NamedTuple):
     no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
     coordination  all containers that choose the primary, and the failover manager
     may_wait_long  nobody depends on the system, so its primary may stay away for as long as its manager's timers need
+    odd_members  on a copy: a container of each set-up that the other rows may miss
     max_outage_s  the user's limit on downtime, or 0
     is_unreplicated  only the primary holds the run's data, however many nodes there are
     proxies     on a copy: the containers through which a trial has reached the system, the outer ones first
@@ -43,6 +44,7 @@ class Layout(NamedTuple):
     may_wait_long: bool = False
     max_outage_s: float = 0.0
     is_unreplicated: bool = False
+    odd_members: tuple[str, ...] = ()
     proxies: tuple[ProxyContainer, ...] = ()
 
     @property

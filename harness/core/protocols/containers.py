@@ -245,7 +245,7 @@ class Survey(NamedTuple):
     endangered_by  `Consequence` of a fault -> the data that it might destroy; such faults must be requested by name. If there is data,
                 damaged files, replaced nodes and skewed clocks count without being listed; "" rules a consequence out
     safe_on_copy  `unsafe` only protects others, and the run itself would work; a disposable copy is then tested all the same
-    unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named
+    unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named, and a copy's rows play it
     fails_over  False if nothing would replace a failed primary; the default then plays no episodes that wait for that
     may_be_starting  a cause in `unsafe` can end once the whole system has started, so containers that are new are waited for
     retry_s     the longest time that one of its replicas waits between two attempts to reach the primary; 0 if unknown

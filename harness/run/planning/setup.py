@@ -105,8 +105,15 @@ class Setup(NamedTuple):
         return {**self.target.unpromised(), **self.load_target.unpromised()}
 
     @property
+    def is_row_on_copy(self) -> bool:
+        """Whether the run shows what one failure costs, even if that is an operator's work, and harms nothing."""
+        return bool(self.plan.failure and self.plan.compose_files)
+
+    @property
     def unsuitable(self) -> Mapping[str, str]:
         """The effects of faults that the survey rules out, unless the user names them."""
+        if self.is_row_on_copy:
+            return {}
         return {find("faults", name).effect: why for name, why in self.plan.admission.unsuitable.items()}
 
     def get_promised_model(self) -> str:
@@ -160,6 +167,7 @@ class Setup(NamedTuple):
             former_primary=admission.former_primary,
             has_restart_policy=admission.has_restart_policy,
             coordination=admission.coordination,
+            odd_members=admission.odd_members,
             is_unreplicated=admission.replicas == 1,
             proxies=admission.proxies,
             may_wait_long=not self.plan.is_borrowed,
@@ -211,7 +219,7 @@ class Setup(NamedTuple):
             known["mechanisms"] = fit_mechanisms(known["mechanisms"], plan, self.target)
         if known.get("mechanisms") is not None or topology is not None:  # a random mix leaves out what the system need not survive
             known["unpromised"] |= {**self.unsuitable, **self.unpromised}
-        if not plan.schedule and (why := get_limitations(self.target).manual_restart):
+        if not plan.schedule and not self.is_row_on_copy and (why := get_limitations(self.target).manual_restart):
             known["unpromised"] |= {"stop": why}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))

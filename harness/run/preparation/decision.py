@@ -24,6 +24,7 @@ from splitbrain.harness.core.settings.options import leave_open
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.fronts import locate_proxies
+from splitbrain.harness.run.preparation.odd_members import survey_odd_members
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
 from splitbrain.harness.run.preparation.selection import UNTOUCHED, select_system
@@ -190,7 +191,8 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         hazards=_assess_hazards(facts, system),
     )
     if not plan.is_borrowed:
-        admission = msgspec.structs.replace(admission, addressing=survey_addressing(system, facts.project.containers))
+        addressing = survey_addressing(system, facts.project.containers)
+        admission = msgspec.structs.replace(admission, addressing=addressing, odd_members=survey_odd_members(system, facts.project.containers))
     if system is None or not system.answered:
         return admission
     is_asked = bool(system.risk) and not request.confirmed

@@ -27,7 +27,7 @@ def assess(folder, file, must=(), may=(), lacks=()):
     false_alarms = [name for name, row in rows.items() if row["valid"] is False and name not in (*must, *may)]
     if missed or false_alarms:
         raise WrongVerdict(f"missed: {missed}; false alarms: {false_alarms}")
-    assert list(rows) == [name for name in list_failure_names() if name not in ("apply", "controller-kill", *lacks)]
+    assert list(rows) == [name for name in list_failure_names() if name not in ("apply", "odd-member", "controller-kill", *lacks)]
     assert [name for name, row in rows.items() if row["valid"] == "unknown" or None in (row["lost"], row["writes_down_s"])] == []
     assert done.returncode == (1 if must else 0)
     return rows
