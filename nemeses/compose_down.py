@@ -9,8 +9,8 @@ Mechanism     Compose stops the containers. They are removed, with each volume t
               external. Compose then starts new containers, and repeats the jobs.
 Proof         the Engine has removed each container. Exercised: the same.
 Undone by     `up`. No heal starts what that leaves down. Erased data stays erased.
-Cannot reach  anything but a copy; an image's tag that has moved. It is skipped while another fault is active. Afterwards, the volumes that were
-              replaced are on no disk that can fail.
+Cannot reach  anything but a copy; an image's tag that has moved. It is skipped while another fault is active. Afterwards, the volumes
+              that were replaced are on no disk that can fail.
 """
 
 from __future__ import annotations

@@ -157,7 +157,7 @@ class Reboot:
         return any(now - self._attempts.setdefault(attempt, now) < STABLE_S for attempt in attempts)
 
     def _note_undecided(self, alive: Mapping[str, Sighting], waited_s: float) -> None:
-        """Record the containers that loop, may yet give up, or never succeed. One that is only slow is left to the check of the recovery."""
+        """Record the containers that loop, may yet give up, or never succeed. One that is only slow is left to the recovery's check."""
         for name, each in alive.items():
             if each.is_ready:
                 continue

@@ -234,3 +234,18 @@ def test_a_service_that_had_a_port_is_no_job_although_it_exits_cleanly(monkeypat
     results = judge(play(db=Program(ALWAYS), app=app))
     assert results.valid is False
     assert [fix.says for fix in results.fixes] == ["on-failure does not restart app, which exited with 0 after the boot"]
+
+
+@pytest.mark.parametrize(("db_ready_s", "valid"), [(0.0, False), (inf, "unknown")])
+def test_a_crash_loop_is_a_finding_only_beside_servers_that_serve(monkeypatch, db_ready_s, valid):
+    monkeypatch.setattr(reboot_module, "start_ready_timeout", lambda target: Deadline(0.05, fixed=True))
+    see, retries = Engine.see, itertools.count()
+
+    def see_loop(engine, name):
+        if name == "app" and engine.booted:
+            return Sighting(False, True, code=1, policy=RestartPolicy("always", retries=next(retries)), has_listened=True)
+        return see(engine, name)
+
+    monkeypatch.setattr(Engine, "see", see_loop)
+    results = judge(play(db=Program(ALWAYS, ready_s=db_ready_s), app=Program(ALWAYS)))
+    assert (results.valid, [fix.mechanism for fix in results.fixes]) == (valid, [] if valid else ["crash-loop"])

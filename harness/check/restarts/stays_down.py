@@ -84,6 +84,7 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
         add_cure(results, host, context.log)
     elif unstarted and (fix := suggest_policy(host, context.log, _join_causes(unstarted))):
         results.fixes.append(fix)
+        results.cures = [cure for cure in results.cures if cure.action != fix.action]
 
 
 def _explain_escapes(results: Results, boots: Sequence[Boot], events: Events) -> None:
@@ -96,7 +97,8 @@ def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
         for name, policy in boot.retried.items():
             (service,) = boot.host.name_services([name])
-            yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the {boot.occasion}"
+            retries = format_count(policy.max_retries, "retry", "retries")
+            yield f"{service} needed {policy.retries} of its {retries} after the {boot.occasion}"
 
 
 def _read_overloaded_boots(events: Events) -> list[Boot]:
@@ -186,7 +188,7 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
         needed = boot.host.list_needed()
         if services := boot.host.name_services(name for name in boot.absent if name not in needed):
-            yield f"a {boot.occasion} leaves {', '.join(services)} down, for lack of a restart policy"
+            yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy"
 
 
 def _note_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:

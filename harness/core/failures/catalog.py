@@ -84,7 +84,7 @@ FAILURES = (
     Failure(
         name="odd-member",
         says="an odd member restarts",
-        manual="Each member that is [set up differently](#odd-members) from the others is stopped and started, and then killed and started.",
+        manual="Each member that is [set up differently](#odd-members) from the others is stopped, and after its return killed.",
         steps=hit_odd_members,
         needs=(explain_no_odd_member,),
         copy_only="such a member may never rejoin, so it needs a copy: --compose FILE",
@@ -257,7 +257,7 @@ FAILURES = (
     Failure(
         name="power-cut",
         says="{all_lose} power",
-        manual="All containers are killed, and the nodes' disks drop what was not synced. [Restart policies](#reboots-and-crashes) decide the rest.",
+        manual="[All containers](#reboots-and-crashes) are killed, and the nodes' disks drop what was not synced.",
         steps=lambda layout: [{"fault": "power", "host": True, "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="only a copy has disks that can lose power: --compose FILE",

@@ -192,7 +192,9 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
     )
     if not plan.is_borrowed:
         addressing = survey_addressing(system, facts.project.containers)
-        admission = msgspec.structs.replace(admission, addressing=addressing, odd_members=survey_odd_members(system, facts.project.containers))
+        admission = msgspec.structs.replace(
+            admission, addressing=addressing, odd_members=survey_odd_members(system, facts.project.containers)
+        )
     if system is None or not system.answered:
         return admission
     is_asked = bool(system.risk) and not request.confirmed
