@@ -109,8 +109,8 @@ def test_the_load_finds_a_pooler_that_does_not_survive_its_restart(tmp_path):
     settings = "listen_addr = *\nauth_type = scram-sha-256\nauth_file = /config/users.txt\npidfile = /tmp/pool.pid\n"
     (tmp_path / "config/pool.ini").write_text(f"[databases]\n* = host=db\n[pgbouncer]\n{settings}")
     image = subprocess.check_output(["docker", "build", "--quiet", PATRONI.parent], text=True).strip()
-    # The shell does not pass the stop signal on, so PgBouncer is killed, and leaves its pid file.
-    pool = {"image": image, "user": "postgres", "command": ["sh", "-c", "pgbouncer /config/pool.ini; exit 1"], "stop_grace_period": "1s"}
+    pool = {"image": image, "user": "postgres", "command": ["pgbouncer", "/config/pool.ini"]}
+    pool |= {"stop_signal": "SIGUSR2", "stop_grace_period": "1s"}  # so it is killed, and leaves a pid file that names its next process too
     db = {"image": build_stand_in("postgres"), "environment": {"POSTGRES_PASSWORD": "example"}}
     write_compose(tmp_path, {"db": db, "pool": pool | {"volumes": ["./config:/config:ro"]}})
     with assert_nothing_remains():
