@@ -11,6 +11,7 @@ from splitbrain.harness.check.explaining.step import Explanation
 from splitbrain.harness.check.explanations.behind import explain_application
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.explanations.new_lines import add_new_lines
+from splitbrain.harness.check.explanations.proxy_starts import add_proxy_start_fixes
 from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.explanations.run_failures import note_failures
@@ -24,7 +25,6 @@ from splitbrain.harness.check.losses.fault_costs import add_fault_costs
 from splitbrain.harness.check.remedies.addresses import add_address_fixes, add_subnet_fix
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
-from splitbrain.harness.check.remedies.proxy_starts import add_proxy_start_fixes
 from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
 from splitbrain.harness.check.restarts.applied_change import explain_applied_change
@@ -58,7 +58,7 @@ def _add_fixes(evidence: Evidence, results: Results) -> None:
     add_volume_fixes(evidence.events, results)
     explain_loss_after_failover(evidence.case, _read_own_plan(evidence).target, results)
     add_address_fixes(evidence.events, results)
-    add_proxy_start_fixes(evidence.case, results)
+    add_proxy_start_fixes(evidence.case, _read_own_plan(evidence).failure, results)
     add_subnet_fix(evidence.case.context, results)
 
 
