@@ -157,12 +157,17 @@ def _list_harms_of_applying(after: SeenRow, needs_dump: bool) -> Iterator[Sympto
 
 
 def _list_new_harms(after: SeenRow, before: Sequence[SeenRow]) -> Iterator[Symptom]:
-    """Yield the violations that the row could have shown before and did not, unless the project has had their cause all along."""
+    """Yield the violations that the row could have shown before and did not.
+
+    A flaw that the project has shown in another row may strike in this one by chance. It is known by its cause, or else by its types.
+    """
     earlier = [seen for seen in before if seen.name == after.name]
     if any(seen.row.reasons for seen in earlier):
         return
     old_harms = {symptom.harm for seen in earlier for symptom in seen.list_symptoms()}
     old_causes = {fix.action for seen in before for symptom in seen.list_symptoms() for fix in symptom.fixes}
+    old_types = {finding.type for seen in before for finding in seen.row.findings}
     for symptom in after.list_symptoms():
-        if symptom.fails and symptom.harm not in old_harms and old_causes.isdisjoint(fix.action for fix in symptom.fixes):
+        is_known = any(fix.action in old_causes for fix in symptom.fixes) if symptom.fixes else old_types.issuperset(symptom.types)
+        if symptom.fails and symptom.harm not in old_harms and not is_known:
             yield symptom

@@ -7,7 +7,7 @@ from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.experiments.assessment.proofs import find_damage, list_claims, prove
 from splitbrain.harness.experiments.assessment.trial import SeenRow, Trial
 from splitbrain.harness.report.assessment.symptoms import Harm, Symptom
-from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
 from splitbrain.harness.store.results import Results
 
 WAIT, SYNC = Fix("it does not wait", "Wait", "failover"), Fix("it does not sync", "Sync", "power-cut")
@@ -23,7 +23,9 @@ def see(harm=None, fixes=(), failure="primary-kill", was_overloaded=False, **fig
     fails = harm not in (None, Harm.RISK)
     figures = {"valid": not fails, "lost": 50 if harm is Harm.LOSS else 0, "new_primary": "n2"} | figures
     seen = MadeUpRow(AssessedRow("db", failure, **figures), Results(1, "run", figures["valid"]), was_overloaded)
-    seen.symptoms = [] if harm is None else [Symptom(seen.row, harm, "it happened", fails, fixes=list(fixes))]
+    seen.row.findings = [RowFinding(harm.name, harm.name, 1)] if fails else []
+    types = [finding.type for finding in seen.row.findings]
+    seen.symptoms = [] if harm is None else [Symptom(seen.row, harm, "it happened", fails, types, list(fixes))]
     return seen
 
 
@@ -76,6 +78,8 @@ def test_a_second_try_does_not_undo_the_first():
         ([see(Harm.LOSS, [WAIT])], see(Harm.BROKEN_NODE, was_overloaded=True), False),
         ([see(Harm.BROKEN_NODE, reasons=[DOUBT])], see(Harm.LOSS), False),  # the broken node may have hidden it
         ([see(Harm.BROKEN_NODE), see(Harm.RISK, [WAIT], "reboot")], see(Harm.LOSS, [WAIT]), False),
+        ([see(Harm.LOSS, [WAIT]), see(Harm.BROKEN_NODE, failure="reboot")], see(Harm.BROKEN_NODE), False),
+        ([see(Harm.LOSS, [WAIT]), see(Harm.BROKEN_NODE, failure="reboot")], see(Harm.BROKEN_NODE, [SYNC]), True),
         ([], see(Harm.LOSS, failure="apply", was_overloaded=True), True),
         ([], see(Harm.OUTAGE, failure="apply"), False),
     ],
