@@ -19,6 +19,7 @@ from splitbrain.checkers.availability.requests import Ints
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, subtract_spans
 from splitbrain.checkers.not_recovered import find_final_heal
+from splitbrain.harness.core.decisions.load_way import has_looping_proxy
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.events.load import FixedLoad, Via
@@ -38,7 +39,7 @@ VIA_HINT = "the servers are ready, so check the entry point's health checks and 
 def judge_recovery(run: Run, services: Mapping[str, Service], outages: Sequence[Measured], findings: Findings) -> None:
     """Report the operations and the keys that never came back."""
     heal = find_final_heal(run.history)
-    if not run.faults or heal is None or heal.type != OK or heal.value["not_recovered"]:
+    if not run.faults or heal is None or heal.type != OK or heal.value["not_recovered"] or has_looping_proxy(run.events):
         return
     for service in services.values():
         for subject, outage in _list_refused_operations(service):

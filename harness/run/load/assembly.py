@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
+from splitbrain.harness.core.decisions.load_way import has_looping_proxy
 from splitbrain.harness.core.events.projects import ChangePending
 from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
@@ -115,6 +116,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         plane=plane,
         await_nodes=await_nodes,
         moved=MovedNodes(running.cluster, bool(plan.via), events, view.say, interrupted),
+        is_way_broken=lambda: has_looping_proxy(events.log),
         proxies=_watch_restarted_proxies(inputs),
         context=workload.context,
         say=view.say,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import Say
@@ -37,7 +38,8 @@ class Recovery:
         plane: FaultPlane,
         await_nodes: Recover,
         moved: MovedNodes,
-        proxies: RestartedProxies | None = None,
+        is_way_broken: Callable[[], bool],
+        proxies: RestartedProxies | None,
         context: WorkloadContext,
         say: Say,
         stop_load: asyncio.Event,
@@ -46,7 +48,7 @@ class Recovery:
         self._plan, self._system, self._clients, self._client_recovery = plan, system, clients, client_recovery
         self._application, self._phases, self._await_nodes, self._context = application, phases, await_nodes, context
         self._say, self._stop_load, self._interrupted = say, stop_load, interrupted
-        self._moved, self._proxies = moved, proxies
+        self._moved, self._proxies, self._is_way_broken = moved, proxies, is_way_broken
         self._target = system.running.target
         self._ready_timeout_s = float(self._target.opt["ready_timeout"])
         # First the nodes may need their full time, and then the clients.
@@ -64,7 +66,7 @@ class Recovery:
             unrecovered = await self._proxies.wait()
         if self._phases.is_loading and self._application is not None:
             unrecovered = [*unrecovered, *await self._application.await_recovery(self._system.primaries, self._say, self._stop_load)]
-        if self._phases.is_loading and not unrecovered and not has_fixed_load(self._target):
+        if self._phases.is_loading and not unrecovered and not has_fixed_load(self._target) and not self._is_way_broken():
             await self._client_recovery.wait(self._ready_timeout_s, self._say, self._stop_load)
         if not unrecovered and self.may_still_fail_over() and not isinstance(self._target, MessageTarget):
             await await_route(self._probe_route, self._ready_timeout_s, self._say, self._interrupted)

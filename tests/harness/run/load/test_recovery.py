@@ -6,6 +6,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from splitbrain.harness.core.decisions.load_way import has_looping_proxy
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.workload import WorkloadContext
@@ -39,7 +41,7 @@ def world(tmp_path):
     return SimpleNamespace(system=system, phases=phases, client_recovery=client_recovery, unrecovered=frozenset())
 
 
-def make_recovery(world, down):
+def make_recovery(world, down, events=(), proxies=None):
     return Recovery(
         Plan("plain"),
         world.system,
@@ -50,6 +52,8 @@ def make_recovery(world, down):
         plane=None,
         await_nodes=AsyncMock(return_value=down),
         moved=MovedNodes(SimpleNamespace(mover=None), False, Mock(), print, asyncio.Event()),
+        is_way_broken=lambda: has_looping_proxy(Events(events)),
+        proxies=proxies,
         context=WorkloadContext(["n1"], 1, "", {}, "", 1),
         say=print,
         stop_load=asyncio.Event(),
@@ -65,6 +69,20 @@ async def test_clients_are_awaited_only_if_they_can_recover(world, down, is_load
     world.phases.is_loading = is_loading
     assert await make_recovery(world, down).wait() == down
     assert world.client_recovery.wait.called == awaits_clients
+
+
+@pytest.mark.parametrize(("node", "fate", "awaits_clients"), [("n4", "loops", False), ("n4", "not-started", True), ("n5", "loops", True)])
+async def test_clients_are_not_awaited_behind_a_proxy_that_keeps_exiting(world, node, fate, awaits_clients):
+    via = {"time": 0, "event": "via", "nodes": ["n4"], "proxies": ["n4"]}
+    boot = {"time": 5, "event": "boot", "host": {"containers": {"c": {"service": "c", "node": node}}}, "absent": {"c": {"fate": fate}}}
+    await make_recovery(world, [], [via, boot]).wait()
+    assert world.client_recovery.wait.called == awaits_clients
+
+
+async def test_a_proxy_that_does_not_serve_again_ends_the_wait(world):
+    down = [NotRecovered("n4", waited_s=5.0, says="")]
+    assert await make_recovery(world, [], proxies=SimpleNamespace(wait=AsyncMock(return_value=down))).wait() == down
+    assert not world.client_recovery.wait.called
 
 
 def test_a_failover_may_follow_a_fault_until_the_clients_have_given_up(world):
