@@ -22,8 +22,13 @@ async def has_lost_peers(access: Access) -> bool:
         return False
     known = {address for addresses in former for address in addresses} | {""}  # it forgets an address at which another node answers
     rows = [line.split() for line in str(await topology.ask(access, "CLUSTER", "NODES")).splitlines()]
-    peers = [(address, link) for _, address, flags, _, _, _, _, link, *_ in rows if "myself" not in flags]
-    return bool(peers) and all(link == "disconnected" and _parse_host(address) in known for address, link in peers)
+    peers = [(address, flags, link) for _, address, flags, _, _, _, _, link, *_ in rows if "myself" not in flags]
+    return bool(peers) and all(_is_silent(flags, link) and _parse_host(address) in known for address, flags, link in peers)
+
+
+def _is_silent(flags: str, link: str) -> bool:
+    """A link also counts as connected while its attempt gets no answer, as from a subnet that is gone."""
+    return link == "disconnected" or "fail" in flags
 
 
 def _list_former_addresses(site: Site) -> list[set[str]]:

@@ -90,7 +90,7 @@ FAILURES = (
         copy_only="such a member may never rejoin, so it needs a copy: --compose FILE",
         must_be_named=True,
         spoils_copy=False,
-        expects=Expectation.RECOVERY,
+        expects=Expectation.REDEPLOY,
         loses_by=("replica-crash",),
         loses_unreplaced_by=(),
     ),

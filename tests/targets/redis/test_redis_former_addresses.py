@@ -32,6 +32,7 @@ def ask_first_node(monkeypatch, present, peers, ports):
     ("present", "peers", "is_lost"),
     [
         (ROTATED, [OLD_N2, OLD_N3], True),
+        (ROTATED, [OLD_N2.replace("disconnected", "connected"), OLD_N3], True),  # its attempt to connect gets no answer
         (ROTATED, [OLD_N2, "c :0@0 slave,noaddr a 1 1 1 disconnected"], True),
         (ROTATED, [OLD_N2, "c 10.0.0.2:7103@17103 slave a 0 1 1 connected"], False),
         (ROTATED, ["b 192.0.2.1:7102@17102 master - 1 1 2 disconnected", OLD_N3], False),  # an announced address
