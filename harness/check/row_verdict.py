@@ -90,7 +90,9 @@ def rule_on_health(played: Try) -> Iterator[Ruling]:
 def rule_on_steps(played: Try) -> Iterator[Ruling]:
     """Each step of a row must have had an effect. A run is content once any of its faults has."""
     for fault, wanted in Counter(() if played.part.set_aside else played.part.steps).items():
-        exercised = played.results.coverage.get("faults", {}).get(fault, {}).get("exercised", 0)
+        facts = played.results.coverage.get("faults", {}).get(fault, {})
+        # Coverage sets aside a step that hit only a proxy, unless all of its kind did.
+        exercised = facts.get("exercised", 0) + (0 if facts.get("only_other_services") else facts.get("on_other_services", 0))
         if exercised < wanted:
             headline = f"only {exercised} of its {format_count(wanted, 'step')} with the fault {fault} had an effect"
             yield Doubt("steps", Reason(NOT_TESTED, headline))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.decisions.node_roles import list_data_nodes
 from splitbrain.harness.core.decisions.readiness import start_ready_timeout
 from splitbrain.harness.core.decisions.set_ups import summarize_set_up
@@ -34,7 +36,9 @@ def choose_one_of_each_kind(
     nodes = [node for node in nodes if node not in spared]
     if any(node in data_nodes and node not in primaries for node in nodes):
         nodes = [node for node in nodes if node not in primaries]
-    return list({(node in data_nodes, summarize_set_up(containers[node])): node for node in nodes}.values())
+    # A coordinator may rewrite its files, so only those of the servers tell kinds apart.
+    set_ups = {node: containers[node] if node in data_nodes else replace(containers[node], files={}) for node in nodes}
+    return list({(node in data_nodes, summarize_set_up(set_up)): node for node, set_up in set_ups.items()}.values())
 
 
 class RestartsMeanwhile:

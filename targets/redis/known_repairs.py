@@ -29,6 +29,16 @@ REPAIRS = (
         is_fatal=False,
     ),
     Repair(
+        re.compile(r">>> 'sentinel known-replica \S+ +\d+'"),
+        RESTART,
+        "a Sentinel saved the old primary without an address, since its name did not resolve during the failover, "
+        "and cannot read its own file again",
+        "Let the Sentinels monitor a fixed IP address, or set `announce-hostnames yes`; delete that line to start such a Sentinel",
+        Change(obstacle="it is a change to the Sentinels' own files"),
+        "fixed addresses need a subnet; with names, the clients must be able to resolve them",
+        is_fatal=False,
+    ),
+    Repair(
         re.compile("looks for all other nodes at their former addresses"),
         RESTART,
         "Docker gave every node another address, and Redis Cluster keeps only addresses in nodes.conf, so no node finds any other",

@@ -73,7 +73,7 @@ def _find_broken(case: Case, repair: Repair, results: Results, evidence: Evidenc
     witnesses = [anomaly.witness for anomaly in results.anomalies if anomaly.type in BROKEN_NODE_TYPES]
     broken = {witness.get("node") for witness in witnesses}
     since = min(cause.start for cause in causes)
-    suspects = [node for node in sorted(evidence.serving) if repair.is_fatal or node in broken]
+    suspects = [node for node in sorted(case.timeline.roles) if node in broken or (repair.is_fatal and node in evidence.serving)]
     quoted = {witness.get("node") for witness in witnesses if repair.line.search(str(witness.get("line", "")))}
     return [node for node in suspects if node in quoted or _find_line(case, node, repair.line, since)]
 

@@ -113,9 +113,9 @@ def format_fault_phrase(fault: FaultInterval) -> str:
     when = f"{start} to {until}" if until else f"from {start} s on"
     if _applies_override(fault):
         return f"change ({when})"
-    links = _format_links(fault)
+    kind, links = _get_worded_kind(fault), _format_links(fault)
     location = f"{links} {describe_point(fault.value)}".strip() if links else describe_value(fault.value)
-    return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {location} ({when})".replace("  ", " ")
+    return f"{DISPLAY_NAMES.get(kind, kind)} {location} ({when})".replace("  ", " ")
 
 
 def _format_links(fault: FaultInterval) -> str:
@@ -158,6 +158,11 @@ def _name_kind(fault: FaultInterval) -> str:
     return f"command {name}" if fault.kind == "command" and name else to_noun(fault.kind)
 
 
+def _get_worded_kind(fault: FaultInterval) -> str:
+    """Return the kind whose words fit the fault. A host whose containers are restarted by hand has not rebooted."""
+    return "restart" if fault.kind == "host_restart" and fault.impact.is_staggered else fault.kind
+
+
 def _applies_override(fault: FaultInterval) -> bool:
     params = fault.value.get("params") if isinstance(fault.value, dict) else None
     return fault.kind == "compose_down" and isinstance(params, dict) and bool(params.get("apply"))
@@ -192,7 +197,7 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
     if fault.kind in PARTICIPLES and (stall := describe_stall(fault.value, is_brief=True)):
         return struck, f"{PARTICIPLES[fault.kind]} {stall}"
     if fault.kind != "partition":
-        return struck, PARTICIPLES.get(fault.kind, f"hit by {_name_kind(fault)}")
+        return struck, PARTICIPLES.get(_get_worded_kind(fault), f"hit by {_name_kind(fault)}")
     if (sides := _find_node_sides(fault.value)) is not None:
         if not sides.is_one_way:
             return sides.first, f"cut off from {name_nodes(sides.second, node_count)}"

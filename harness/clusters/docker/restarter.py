@@ -100,7 +100,7 @@ class DockerRestarter:
         return await asyncio.to_thread(self._observe, names)
 
     async def restart(self, token: str, names: Sequence[str]) -> None:
-        await asyncio.to_thread(self._note_ports, names)
+        await self.note_ports(names)
         await self.shut_down(token, names)
         await self.start_by_hand(token, names)
 
