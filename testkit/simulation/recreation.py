@@ -31,6 +31,9 @@ class SimulatedRecreator:
                     shard.erase(server, token)
         for shard in () if store.remembers_primary else world.shards:
             shard.forget_roles(token)
+        for server in world.servers.values():  # the subnet is another
+            server.moves += 1
+            server.is_lost = not store.follows_names
         services = {server.service: _describe_storage(store) for shard in world.shards for server in shard.servers}
         self._emit(ProjectDown(ProjectStorage(services)))
         return evidence

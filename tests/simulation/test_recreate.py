@@ -79,3 +79,11 @@ def test_a_limit_without_a_bound_accepts_erased_data(tmp_path):
     assessment = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW, "--max-loss", "any")
     assert assessment.exit_code == 0
     assert assessment.rows["recreate"].lost > 0
+
+
+@pytest.mark.costly
+def test_a_cluster_that_remembers_addresses_does_not_form_again(tmp_path):
+    assessment = run(tmp_path, Store(follows_names=False), *ONLY_THE_ROW)
+    row, part = assessment.rows["recreate"], assessment.get_part("recreate")
+    assert (row.valid, len(part.truth.stuck)) == (False, 3)
+    assert row.not_recovered == [part.results.names[node] for node in part.truth.stuck]

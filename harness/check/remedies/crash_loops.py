@@ -17,4 +17,4 @@ def suggest_repair(cause: str, line: str) -> Fix:
     """Return the fix for such a container. `cause` quotes its `line`."""
     if LEFTOVER_FILE.search(line):
         return Fix(cause, REMOVE_LEFTOVER, MECHANISM, cost="that file no longer keeps a second instance from starting", change=OWN_SETTINGS)
-    return Fix(cause, FOLLOW_LINE, MECHANISM, change=OWN_SETTINGS)
+    return Fix(cause, FOLLOW_LINE, MECHANISM, cost="it depends on the repair", change=OWN_SETTINGS)

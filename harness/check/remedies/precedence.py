@@ -7,7 +7,7 @@ from pathlib import Path
 
 from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.core.events.node_names import get_nodes
-from splitbrain.harness.core.protocols.repairs import FAILED_SAVE
+from splitbrain.harness.core.protocols.repairs import FAILED_SAVE, RESTART
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 
@@ -17,9 +17,10 @@ def explain_crash_loop(services: Collection[str], parts: Iterable[Results], writ
     for part in parts:
         repaired = {node for fix in part.fixes if fix.action in written for node in fix.nodes}
         unstartable = (_find_nodes(part, "unexpected-exit") & _find_nodes(part, "not-recovered")) - repaired
-        names = sorted(set(_name_services(part, unstartable)).intersection(services))
-        # Damage to a disk is rare, and a policy still helps after any other failure.
-        if names and not any(fault.impact.disk for fault in read_recorded_case(Path(part.path)).timeline.faults):
+        # Damage to a disk is rare, and a policy still helps after any other failure. So only a cause that needs no damage counts then.
+        if unstartable and any(fault.impact.disk for fault in read_recorded_case(Path(part.path)).timeline.faults):
+            unstartable &= {node for fix in part.fixes if fix.mechanism == RESTART for node in fix.nodes}
+        if names := sorted(set(_name_services(part, unstartable)).intersection(services)):
             return f"{', '.join(names)} cannot start again, and a policy would only repeat that crash, so first repair the start"
     return ""
 

@@ -96,13 +96,22 @@ def test_a_failed_save_is_quoted_and_comes_before_other_changes(tmp_path):
     assert (bool(explain_failed_save({"one"}, [own])), explain_failed_save({"two"}, [own])) == (True, "")
 
 
-@pytest.mark.parametrize(("kind", "is_withheld"), [("stop", True), ("power", False)])
-def test_a_member_that_always_bootstraps_is_named_and_gets_no_restart_policy(tmp_path, kind, is_withheld):
+def crash_at_start(kind):
     run = begin_run().inject(kind, STOP_S, BACK_S, {"n1": None}, nodes=["n1"]).add_load(lambda *_: None, rate=5)
-    run.emit(8, "unexpected-exit", node="n1", code=1).emit(END_S + 2, "not-recovered", node="n1", waited_s=4, says="it is down")
-    own, (finding,) = assess(tmp_path, run, n1=[(7.9, UNSAFE_BOOTSTRAP)])
+    return run.emit(8, "unexpected-exit", node="n1", code=1).emit(END_S + 2, "not-recovered", node="n1", waited_s=4, says="it is down")
+
+
+@pytest.mark.parametrize(("kind", "is_withheld"), [("stop", True), ("power", False)])
+def test_a_crash_that_may_be_due_to_a_damaged_disk_withholds_no_restart_policy(tmp_path, kind, is_withheld):
+    own, _ = assess(tmp_path, crash_at_start(kind), n1=[(7.9, "cannot read page 7")])
+    assert bool(explain_crash_loop({"one"}, [own], [])) is is_withheld
+
+
+@pytest.mark.parametrize("kind", ["stop", "power"])
+def test_a_member_that_always_bootstraps_is_named_and_gets_no_restart_policy(tmp_path, kind):
+    own, (finding,) = assess(tmp_path, crash_at_start(kind), n1=[(7.9, UNSAFE_BOOTSTRAP)])
     assert "--wsrep-new-cluster" in finding[WHY_LABEL][0]
-    assert bool(explain_crash_loop({"one", "two"}, [own], [])) is is_withheld
+    assert explain_crash_loop({"one", "two"}, [own], [])
     assert explain_crash_loop({"two"}, [own], []) == explain_crash_loop({"one"}, [own], [own.fixes[0].action]) == ""
 
 
