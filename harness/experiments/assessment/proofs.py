@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
+from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.check.assessed_row import has_lost_first_writes
+from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.protocols.applying import APPLY, LOGIN_REMOVED
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
@@ -17,6 +19,7 @@ from splitbrain.harness.core.verdicts.fixes import Fix, Outcome, Proof
 from splitbrain.harness.experiments.assessment.trial import RowName, SeenRow, Trial
 from splitbrain.harness.report.assessment.symptoms import Harm, Symptom
 from splitbrain.harness.store.assessment import EPISODES
+from splitbrain.harness.store.events import read_events
 
 MIN_SURE_LOSS = 5  # a failure that loses this many writes on average loses none in under 1 % of its runs
 NO_ROW = "no row that failed depends on it"
@@ -139,21 +142,27 @@ def _describe_doubt(seen: SeenRow) -> str:
     return label_nodes(f"undecided: {'; '.join(reason.headline for reason in seen.row.reasons[:1])}", seen.own.names)
 
 
-def find_damage(trial: Trial, before: Sequence[SeenRow], wanted: Sequence[RowName], needs_dump: bool) -> Damage | None:
-    """Return the first harm that a trial of the `wanted` rows has done. If its override `needs_dump`, it has announced a loss."""
+def find_damage(trial: Trial, before: Sequence[SeenRow], wanted: Sequence[RowName], dumped: Collection[str]) -> Damage | None:
+    """Return the first harm that a trial of the `wanted` rows has done. The override has asked for a dump of the services `dumped`."""
     for after in trial.rows:
         is_applying = after.row.failure == APPLY
-        for symptom in _list_harms_of_applying(after, needs_dump) if is_applying else _list_new_harms(after, before):
+        for symptom in _list_harms_of_applying(after, dumped) if is_applying else _list_new_harms(after, before):
             if not (after.was_overloaded and symptom.harm in TIMED_HARMS):
                 occasion = "when it is applied" if is_applying else f"{after.row.failure} fails in a new way"
                 return Damage(f"{occasion}: {symptom.says}", (after.name,))
     return Damage(f"a fresh copy does not start with it: {trial.failed_start}", tuple(wanted[:1])) if trial.failed_start else None
 
 
-def _list_harms_of_applying(after: SeenRow, needs_dump: bool) -> Iterator[Symptom]:
-    """Downtime is none, whatever the user's limit is."""
-    harms = (Harm.BROKEN_NODE,) if needs_dump else (Harm.BROKEN_NODE, Harm.LOSS)
+def _list_harms_of_applying(after: SeenRow, dumped: Collection[str]) -> Iterator[Symptom]:
+    """Downtime is none, whatever the user's limit is. Nor is the loss of what the user is told to dump, since the trial does not."""
+    is_loss_announced = bool(dumped) and not _list_data_services(after).isdisjoint(dumped)
+    harms = (Harm.BROKEN_NODE,) if is_loss_announced else (Harm.BROKEN_NODE, Harm.LOSS)
     return (symptom for symptom in after.list_symptoms() if symptom.fails and (symptom.harm in harms or LOGIN_REMOVED in symptom.types))
+
+
+def _list_data_services(seen: SeenRow) -> set[str]:
+    nodes = get_nodes(read_events(Path(seen.own.path, "events.jsonl")))
+    return {nodes.roles[node] for node in nodes.serving if node in nodes.roles}
 
 
 def _list_new_harms(after: SeenRow, before: Sequence[SeenRow]) -> Iterator[Symptom]:

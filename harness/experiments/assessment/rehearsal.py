@@ -138,10 +138,10 @@ class _Rehearser:
         options = [option for action in actions for option in self._options.get(action, ())]
         if not override.file and not (options and rows):
             return _Tried(Trial(obstacle="it cannot be applied without a fix that was withdrawn"))
-        needs_dump = any(step.kind == "confirm" for step in override.steps)
+        dumped = {service for step in override.steps if step.kind == "confirm" for service in step.services}
 
         def explain_end(trial: Trial) -> str:
-            return HAS_HARMED if find_damage(trial, self._rows, rows, needs_dump) else self._explain_end()
+            return HAS_HARMED if find_damage(trial, self._rows, rows, dumped) else self._explain_end()
 
         request = request_trial(self._request, folder / override.file if override.file else None, options, rows)
         trial = play_trial(request, folder, self._logbook, explain_end)
@@ -149,7 +149,7 @@ class _Rehearser:
             self.obstacle = INTERRUPTED
         if trial.rows:
             self._rehearsal.runs.append(name)
-        damage = find_damage(trial, self._rows, rows, needs_dump)
+        damage = find_damage(trial, self._rows, rows, dumped)
         self._rehearsal.applying = trial.applying if damage is None else ""
         return _Tried(trial, damage)
 

@@ -1,5 +1,7 @@
 """What a row that is played again shows about a fix."""
 
+import json
+
 import pytest
 
 from splitbrain.harness.core.verdicts.fixes import Fix
@@ -85,8 +87,13 @@ def test_a_second_try_does_not_undo_the_first():
     ],
 )
 def test_what_is_a_harm(before, after, is_harm):
-    assert (find_damage(Trial([after]), before, [after.name], needs_dump=False) is not None) == is_harm
+    assert (find_damage(Trial([after]), before, [after.name], dumped=()) is not None) == is_harm
 
 
-def test_a_loss_that_the_steps_announce_is_no_harm():
-    assert find_damage(Trial([see(Harm.LOSS, failure="apply")]), [], [], needs_dump=True) is None
+@pytest.mark.parametrize(("dumped", "is_harm"), [("db", False), ("sentinel", True)])
+def test_only_a_loss_that_the_steps_announce_is_no_harm(tmp_path, dumped, is_harm):
+    nodes = {"time": 0, "event": "nodes", "nodes": ["n1", "n2"], "serving": ["n1"], "roles": {"n1": "db", "n2": "sentinel"}}
+    (tmp_path / "events.jsonl").write_text(json.dumps(nodes) + "\n")
+    applying = see(Harm.LOSS, failure="apply")
+    applying.own.path = str(tmp_path)
+    assert (find_damage(Trial([applying]), [], [], [dumped]) is not None) == is_harm
