@@ -29,11 +29,11 @@ REPAIRS = (
         is_fatal=False,
     ),
     Repair(
-        re.compile(r">>> 'sentinel known-replica \S+ +\d+'"),
+        re.compile(">>> 'sentinel known-replica "),
         RESTART,
-        "a Sentinel saved the old primary without an address, since its name did not resolve during the failover, "
-        "and cannot read its own file again",
-        "Let the Sentinels monitor a fixed IP address, or set `announce-hostnames yes`; delete that line to start such a Sentinel",
+        "a Sentinel has saved a replica twice, or without an address, and cannot read its own file again",
+        "If the Sentinels monitor a name, set `announce-hostnames yes`, or monitor a fixed IP address instead; "
+        "delete that line to start such a Sentinel",
         Change(obstacle="it is a change to the Sentinels' own files"),
         "fixed addresses need a subnet; with names, the clients must be able to resolve them",
         is_fatal=False,

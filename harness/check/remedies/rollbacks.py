@@ -16,6 +16,7 @@ from splitbrain.harness.core.verdicts.fixes import Change, Fix
 from splitbrain.harness.store.results import Results
 
 MECHANISM = "rollback"
+MIN_MISSED_SHARE = 0.5
 RESTARTS = ("compose_down", "host_restart")
 ACTION = "Keep the record of who is the primary in a volume, and let no start overwrite it"
 COST = "the Compose file then sets the roles only at the first start"
@@ -35,9 +36,10 @@ def explain_loss_after_failover(case: Case, target: str, results: Results) -> No
             replace(fix, says=f"{fix.says}; {IN_THE_FAILOVER}") if fix.mechanism == "failover" else fix for fix in results.fixes
         ]
         return
-    # A primary that has merely returned with old data still has the oldest writes.
+    # A primary that returns with old data lacks the writes of its whole absence, and still has the oldest.
     has_lost_oldest = any(burst.is_initial for counts in results.at_end for loss in counts.lost for burst in loss.bursts)
-    fits = any(stopped_at <= write.call.time < sequel.fault.start for write in lost) and not has_lost_oldest
+    missed = sum(stopped_at <= write.call.time < sequel.fault.start for write in lost)
+    fits = missed > MIN_MISSED_SHARE * sequel.count_writes_between(case.timeline, case.context.read_only) and not has_lost_oldest
     if fits and (returned := _find_old_primary(case, sequel)):
         says = f"after the restart, {returned} led again, with the data that it had when it was stopped"
         rollback = Fix(says, _write_action(case, target), MECHANISM, cost=COST, change=NEEDS_OWN_START)
@@ -45,8 +47,8 @@ def explain_loss_after_failover(case: Case, target: str, results: Results) -> No
 
 
 def _find_old_primary(case: Case, sequel: Sequel) -> str:
-    """Return the stopped node if it was a primary at the end, or "". One that is demoted in time does no such harm."""
-    claimants = case.timeline.polls.find_last_primaries(case.context.log.end)
+    """Return the stopped node if it claimed the role after the restart, or ""."""
+    claimants = {node for poll in case.timeline.polls.seen if poll.time > sequel.fault.start for node in poll.primaries}
     return min(claimants & get_affected_nodes(sequel.stop.value), default="")
 
 

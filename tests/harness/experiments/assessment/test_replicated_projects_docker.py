@@ -54,6 +54,7 @@ def test_etcd(tmp_path):
     rows = assess(tmp_path, file, lacks=["replica-absence", "coordinator-down", "proxy-restart"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
     assert rows["primary-isolation"]["stale_reads"] == 0
+    assert [rows[name]["lost"] for name in ("restart-while-away", "restart-after-failover")] == [0, 0]
 
 
 @pytest.mark.gate
