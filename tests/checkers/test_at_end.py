@@ -72,6 +72,7 @@ def by_definition(history, final):
     }
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("seed", list_seeds(range(8), quick=3))
 def test_final_counts_match_the_definitions(seed):
     seen = {"on_no_node": 0, "on_some_nodes": 0, "late": 0, "unacknowledged": 0}

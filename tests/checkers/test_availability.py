@@ -81,10 +81,12 @@ def test_a_seldom_used_key_that_fails_in_two_outages_of_all_keys_has_no_outage_o
     assert count_outages({"event": "sparse-keys", "prefix": "rare"}) == 0
 
 
+@pytest.mark.costly
 def test_it_agrees_with_the_oracle():
     assert sum(map(compare_with_oracle, range(60))) > 60
 
 
+@pytest.mark.costly
 def test_no_verdict_and_no_precision_contradicts_the_truth(sample):
     for seed in range(sample(36, quick=12)):
         comparisons, wrong_verdicts = compare_with_truth(seed)
@@ -140,6 +142,7 @@ def test_answers_from_a_stale_copy_do_not_hide_refused_writes():
     assert check(run, "5s")[0].valid is False
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("how", [REFUSE, HANG])
 @pytest.mark.parametrize("rate", [2, 10, 100])
 def test_the_true_outage_is_within_the_stated_precision(how, rate, sample):
@@ -173,6 +176,7 @@ def test_answers_that_the_workload_calls_failures_are_no_outage():
     assert (verdict.valid, row.writes.down_s) == (True, 0)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("cause", ["idle", "stalled", "engine-stalled", "paused", "held"])
 def test_time_that_was_not_observed_is_not_counted_and_proves_nothing(cause):
     run = kill_n1().add_load(down(5, 15), is_idle=lambda at: cause == "idle" and 7 <= at < 13)
@@ -206,6 +210,7 @@ def test_read_only_transactions_do_not_hide_an_outage_of_writes():
     assert (row.writes.down_s, row.writes.keys, row.reads.down_s) == (near(7), [], 0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("make", [on_lasting_keys, on_changing_keys, in_transactions, on_topics])
 def test_an_outage_of_one_shard_is_seen(make):
     verdict, (row,) = check(kill_n1().add_load(down(5, 12, only=is_on_first_shard), 100, make), "5s")
@@ -281,6 +286,7 @@ def test_the_failover_and_the_rejoin_are_timed():
     assert (second.primaries, second.new_primary, second.rejoined_s, second.not_rejoined) == ([], "", None, ["n3"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("value", "majority_s"), [(isolate("n3"), near(6)), ({"nodes": ["n1", "n2"]}, None), ({"nodes": ["n9"]}, None), ({}, None)]
 )
@@ -345,6 +351,7 @@ def test_a_final_read_shows_recovery_unless_it_goes_around_the_proxy(nodes, vali
     assert check(run)[0].valid is valid
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("make", "valid"), [(on_lasting_keys, False), (on_changing_keys, "unknown"), (in_transactions, "unknown"), (on_new_keys, "unknown")]
 )

@@ -160,6 +160,7 @@ def test_single_unexplained_value_suggests_no_initial_value(tmp_path):
     assert check_file(write(tmp_path / "h.jsonl", lines), "register", {}).anomalies[0].rests_on == []
 
 
+@pytest.mark.costly
 def test_initial_value_does_not_change_the_verdict():
     """Random histories get the same verdict when the initial value is 0 instead of null."""
     kinds = set()

@@ -44,6 +44,7 @@ def test_all_register_histories_get_their_known_verdict_in_a_minute():
     assert time.perf_counter() - start < BUDGET_S
 
 
+@pytest.mark.costly
 def test_compiled_code_alone_gives_the_register_histories_their_known_verdict():
     decided = 0
     for path, expected in REGISTERS:
@@ -54,6 +55,7 @@ def test_compiled_code_alone_gives_the_register_histories_their_known_verdict():
     assert decided >= 100
 
 
+@pytest.mark.costly
 def test_observing_failed_cas_changes_no_verdict():
     specs = known_models()["cas-register"].checkers
     for path, expected in REGISTERS[:49]:
@@ -65,6 +67,7 @@ def test_observing_failed_cas_changes_no_verdict():
         assert all(verify_register(history, anomaly) for anomaly in small)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("path", "types"), [("huge-scc.edn", {"G-single-item-realtime"}), ("paper-example.edn", {"G-single-item"})])
 def test_elle_list_append_histories_have_their_known_anomalies(path, types):
     verdict, history = check_recorded(f"jepsen-io+elle/{path}")

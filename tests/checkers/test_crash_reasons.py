@@ -111,6 +111,7 @@ def check(folder, logged, exits, code=2, is_leaving=False):
     return sb.check(folder / "run").results
 
 
+@pytest.mark.costly
 def test_the_verdict_has_the_reason_its_line_and_the_last_fault_on_that_node(tmp_path):
     results = check(tmp_path, [(1, "loading\rloaded\n" * 9000), (7, "panic: n1 has voted twice"), (7, "\n".join(DUMP))], exits=[7])
     results.nodes = {"n1": "db"}
@@ -129,6 +130,7 @@ def test_a_frequent_crash_does_not_hide_a_rare_one(tmp_path):
     assert Symptom.of(only_rare).appears_in(results) and not Symptom.of(results).appears_in(only_rare)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("logged_at", "name", "exited_at", "code", "is_reason"),
     [

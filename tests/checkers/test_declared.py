@@ -3,10 +3,13 @@
 import subprocess
 import sys
 
+import pytest
+
 from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.core.settings.registry import collect_declarations, list_registered
 
 
+@pytest.mark.costly
 def test_reading_declarations_imports_no_checker_or_large_library():
     asked = """
 import sys

@@ -83,6 +83,7 @@ def test_a_valid_verdict_names_duplicates_and_the_option_that_forbids_them(judge
     assert not judge([*calls[:2], (0, "drain", "nil", "[]")], "").reason
 
 
+@pytest.mark.costly
 def test_shrinking_keeps_the_final_read(tmp_path):
     path, question = (
         write_edn(tmp_path / "h.edn", [add(0, 4), read(1, 0), add(1, 7), read(1, 7, FINAL)]),

@@ -47,6 +47,7 @@ def check_as(history, name):
     return verdict.valid, verdict.counts
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("way", KEY_NOTATIONS)
 @pytest.mark.parametrize("name", HISTORIES)
 def test_a_key_changes_no_verdict(name, way):

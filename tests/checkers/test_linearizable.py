@@ -172,6 +172,7 @@ def test_which_crashed_op_was_used_matters_later(spare):
     assert check(text, model="cas-register").valid is (spare != "cas [2,1]")
 
 
+@pytest.mark.costly
 def test_many_crashed_ops_into_one_value_are_counted_right():
     crashed = [f"{p} invoke {op}" for p, op in enumerate(["write 1", "write 1", "cas [2,1]", "cas [3,1]", "cas [4,1]", "cas [5,1]"] * 3)]
     for values, valid in (("2 3 4 5 2 3 4 5 2 3 4 5 6 6 6 6 6 6", True), ("2 2 2 2 2 2 2 2 2", True), ("2 2 2 2 2 2 2 2 2 2", False)):
@@ -237,6 +238,7 @@ def test_invalid_cas_history_has_a_verdict_and_a_window():
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("clients", [20, 100])
 def test_unique_values_are_decided_at_any_concurrency(clients):
     recorded = valid_history(10_000, 1, clients=clients, crashed=20)
@@ -368,6 +370,7 @@ def test_malformed_history_error_names_the_op(text, told):
 # planted in large valid histories
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", ["unique", "duplicates", "cas"])
 def test_one_spoiled_read_in_ten_thousand_ops_is_found_and_named(kind):
     keys = 1 if kind == "unique" else 20

@@ -53,6 +53,7 @@ def test_longer_keys_get_the_result_of_the_search_in_python(clients, crashed):
     assert 20 <= invalid <= 130
 
 
+@pytest.mark.costly
 def test_its_witnesses_pass_verification(monkeypatch):
     monkeypatch.setattr(searching, "MAX_PYTHON_CONFIGS", 0)
     invalid = 0

@@ -131,6 +131,7 @@ def test_keys_that_are_too_hard_give_unknown_with_the_first_one(monkeypatch):
         )
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("keys", [1, 40])
 def test_stale_read_is_found_in_larger_histories(keys):
     for seed in range(3):
@@ -259,6 +260,7 @@ def test_read_that_answers_for_another_key_is_left_to_the_plain_path():
     assert prefilter_registers(read_table(lines(small()[:3]) + lines(small()[3:]).replace(b'"a"', b'"b"'), 0)) is None
 
 
+@pytest.mark.costly
 def test_no_torn_line_has_columns():
     data = lines(small())
     for end in range(len(data)):

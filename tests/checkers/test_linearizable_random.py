@@ -40,6 +40,7 @@ def test_unlimited_and_beam_passes_match_the_oracle(kind, monkeypatch):
         assert not compare(history, kind).differences, (kind, i)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("kind", [kind for kind in oracle.KINDS if kind != "kv"])
 @pytest.mark.parametrize(("few", "beam"), [(6, 8), (0, 1)])
 def test_compiled_search_matches_python_search(kind, few, beam, monkeypatch):
@@ -94,6 +95,7 @@ def test_crashed_ops_that_restore_the_value_can_hide_a_write():
         assert usable and (stuck is None) is explained
 
 
+@pytest.mark.costly
 def test_anchored_windows_pass_verification(monkeypatch):
     monkeypatch.setattr(windows, "SMALL_WINDOW_OPS", 1)
     anchored = 0

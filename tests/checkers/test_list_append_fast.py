@@ -82,6 +82,7 @@ def test_each_anomaly_planted_in_ten_thousand_transactions_is_found(large, type_
     assert (verdict.not_models, verdict.holds) == (alone.not_models, alone.holds)
 
 
+@pytest.mark.costly
 def test_large_valid_history_is_checked_without_the_plain_path(large, monkeypatch):
     monkeypatch.setattr(checker, "read_list_txns", None)  # disable the plain path
     verdict = ListAppend().check(large, CheckContext())
@@ -92,6 +93,7 @@ def test_large_valid_history_is_checked_without_the_plain_path(large, monkeypatc
         ListAppend().check(broken, CheckContext())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_both_paths_agree_on_large_invalid_histories(seed):
     for stale in (0.003, 0.05):

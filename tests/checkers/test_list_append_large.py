@@ -87,6 +87,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies[:3])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("edit", "types"),
     [
@@ -131,6 +132,7 @@ def test_stale_history_gets_a_verified_and_deterministic_verdict():
 class TestRecorded:
     """Two of Elle's histories. On the first, Elle itself times out and reports only G2-item-realtime."""
 
+    @pytest.mark.costly
     def test_huge_component_has_one_realtime_anomaly(self):
         verdict = judge(read_history(CORPORA / "jepsen-io+elle" / "huge-scc.edn"))
         assert verdict.valid is False
@@ -161,6 +163,7 @@ def dead_replica(count, seed, late=False):
     return renumber(ops)
 
 
+@pytest.mark.costly
 def test_dead_replica_with_millions_of_pairs_is_detected():
     """There are twelve million pairs of a reader and a missed append; building all would take minutes and gigabytes."""
     verdict = ListAppend().check(dead_replica(7000, 1), CheckContext())
@@ -168,6 +171,7 @@ def test_dead_replica_with_millions_of_pairs_is_detected():
     assert ListAppend().check(dead_replica(7000, 1, late=True), CheckContext()).valid is True
 
 
+@pytest.mark.costly
 def test_limiting_reader_append_pairs_keeps_the_verdict_sound(monkeypatch):
     histories = [dead_replica(60, seed) for seed in range(4)] + [valid_history(60, seed, keys=2, stale=0.3) for seed in range(12)]
     exact = [by_rules(read_list_txns(history), "serializable") for history in histories]

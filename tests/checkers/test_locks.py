@@ -112,6 +112,7 @@ def test_messages_for_fencing_tokens_lost_updates_and_permits():
 LOCKS = {"mutex": 0.95, "anyones-mutex": 0.75, "fenced-mutex": 0.95, "lease": 0.95, "permits": 0.7}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", LOCKS)
 def test_the_named_operations_alone_have_no_order(name, sample):
     thing, model, settings = oracle.ORACLE_OBJECTS[name]

@@ -225,6 +225,7 @@ def large(values=3000, keys=5):
     return history(*lines)
 
 
+@pytest.mark.costly
 def test_a_large_log_is_valid_and_each_planted_fault_is_named():
     assert judge(large()).valid is True
     skipped = large()

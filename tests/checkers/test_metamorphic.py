@@ -112,6 +112,7 @@ def with_nemesis(history, rng):
     return renumber(ops)
 
 
+@pytest.mark.costly
 def test_names_and_nemesis_ops_do_not_change_the_verdict():
     for seed in range(80):
         name, history, model, rng = sample_case(seed)
@@ -139,6 +140,7 @@ def write_array(history, path):
 WRITERS = {"ours.jsonl": write_history, "bare.jsonl": write_bare, "array.json": write_array, "elle.edn": write_history}
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("large", [False, True], ids=["ordinary", "as large ones"])
 def test_every_format_and_reader_gives_the_same_verdict(tmp_path, monkeypatch, large, sample):
     """Large files are read as arrays; here small ones are, too, wherever they are of the usual kind."""
@@ -180,6 +182,7 @@ def interleave_histories(history, others, rng):
     return renumber(ops)
 
 
+@pytest.mark.costly
 def test_a_valid_history_beside_another_one_changes_nothing(sample):
     company = {"list-append": valid_history(60, 1), "rw-register": simulate_clients("w", registers, 60, 1, 12, 8, 24, 0.0)}
     for seed in range(200, 200 + sample(100, quick=30)):
@@ -206,6 +209,7 @@ def reorder_processes(history, rng):
     return renumber(ops)
 
 
+@pytest.mark.costly
 def test_models_without_real_time_ignore_order_between_processes():
     for seed in range(300, 380):
         name, history, model, rng = sample_case(seed)

@@ -58,6 +58,7 @@ def test_random_histories_get_the_verdict_of_the_plain_path(kind):
     assert counts["invalid"] >= 0.3 * count and counts["swift"] >= 0.6 * count
 
 
+@pytest.mark.costly_after(2)
 @pytest.mark.parametrize("kind", KINDS)
 def test_planted_conflict_is_found_in_a_larger_history(kind):
     simulated = Simulated(kind, 4000, 5, clients=12, looks=0.1)

@@ -315,6 +315,7 @@ def test_a_model_whose_reads_change_something_is_named(tmp_path):
     assert "`reads` declares the operation read-only, but step turns 0 into 1" in str(raised.value)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("model", made.PLANTED)
 def test_violation_planted_in_a_large_history_is_found(model):
     recorded = made.valid(model, 600, 5, 7)

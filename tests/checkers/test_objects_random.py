@@ -41,6 +41,7 @@ def test_unlimited_and_beam_passes_match_the_oracle(name, monkeypatch):
         assert not compare(history, name).differences, (name, i)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["counter", "multi-register", "observing-register", "deque"])
 def test_windows_that_begin_mid_history_pass_verification(name, monkeypatch, sample):
     monkeypatch.setattr(shrinking, "SMALL_WINDOW_OPS", 0)
@@ -119,6 +120,7 @@ def test_the_queues_own_search_agrees_with_the_general_one():
             assert (own is None) == (general is None), i
 
 
+@pytest.mark.costly
 def test_the_search_of_the_models_agrees_with_the_search_of_registers():
     from splitbrain.checkers.linearizable.operations import operations_by_key as registers
     from splitbrain.checkers.linearizable.search import search

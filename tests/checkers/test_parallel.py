@@ -49,6 +49,7 @@ def check_arrays_and_plain(path, question, monkeypatch):
     return by_arrays, plain
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
 def test_keys_checked_in_parallel_match_plain(txns, tmp_path, monkeypatch, sample):
     path, verdicts = tmp_path / "history.jsonl", set()

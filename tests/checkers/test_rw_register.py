@@ -176,6 +176,7 @@ class TestSourcesOfOrder:
         assert judge(across).counts == {"G1c": 1}
         assert judge(across, wfr_keys=True).counts == {"G0": 1}
 
+    @pytest.mark.costly
     def test_linearizable_keys_of_a_linearizable_store_have_no_cycle(self):
         """Elle calls such histories cyclic. The claims are compared with a version graph built from all pairs."""
         from tests.checkers.rw_register_examples import valid_history

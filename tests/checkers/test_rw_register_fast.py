@@ -55,6 +55,7 @@ def test_both_paths_agree_on_each_planted_anomaly(type_):
     assert found is not None and type_ in found
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("stale", [0.005, 0.05, 0.3])
 def test_both_paths_agree_on_stale_reads(stale):
     assert compare(valid_history(900, seed=5, stale=stale))
@@ -77,6 +78,7 @@ def test_failed_writes_force_no_order():
     assert "fractured-read" not in compare(renumber(ops))
 
 
+@pytest.mark.costly
 def test_both_paths_suggest_the_same_initial_values(sample):
     suggested = 0
     for seed in range(sample(150, quick=45)):
@@ -90,6 +92,7 @@ def test_both_paths_suggest_the_same_initial_values(sample):
     assert suggested > sample(50, quick=15)
 
 
+@pytest.mark.costly
 def test_both_paths_limit_null_reader_pairs_alike(monkeypatch):
     for module in (array_anomalies, dependencies):
         monkeypatch.setattr(module, "MAX_PAIRS", 20)

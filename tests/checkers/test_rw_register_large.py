@@ -52,6 +52,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies[:3])
 
 
+@pytest.mark.costly
 def test_stale_history_gets_a_verified_and_deterministic_verdict():
     recorded = valid_history(2000, seed=2, stale=0.02)
     verdict = judge(recorded)
@@ -62,6 +63,7 @@ def test_stale_history_gets_a_verified_and_deterministic_verdict():
             assert verify_witness(recorded, anomaly), anomaly.message
 
 
+@pytest.mark.costly
 def test_slightly_late_history_is_serializable_without_a_complete_search(monkeypatch):
     recorded = delay_some(valid_history(1200, seed=3, clients=6), 0.02, 12, seed=1)
     strict = judge(recorded)
@@ -72,6 +74,7 @@ def test_slightly_late_history_is_serializable_without_a_complete_search(monkeyp
     assert judge(recorded, "snapshot-isolation").valid is True
 
 
+@pytest.mark.costly
 def test_database_that_never_shows_writes_is_detected():
     ops = []
     for i in range(3000):

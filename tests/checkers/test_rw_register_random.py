@@ -9,6 +9,7 @@ from testkit.checkers.compare_rw_register import compare
 from tests.ci.sampling import list_seeds
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("seed", list_seeds(range(4), quick=2))
 def test_checker_agrees_with_oracle_on_random_histories(seed):
     compared = []

@@ -78,6 +78,7 @@ def test_an_order_must_keep_real_time():
     assert find_serial_order(steps) == [0, 1] and is_valid_order(steps, [0, 1]) and not is_valid_order(steps, [1, 0])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("clients", [2, 6, 20])
 def test_plain_and_compiled_loops_find_the_same_order(clients):
     for seed in range(4):
@@ -98,6 +99,7 @@ def test_compiled_and_plain_loops_give_up_alike():
             assert (order is None) == (again is None) and (order is None or order == list(again))
 
 
+@pytest.mark.costly
 def test_columns_and_transactions_give_the_same_problem():
     kinds = set()
     for i in range(200):

@@ -44,6 +44,7 @@ def compare(name, checker, history, context):
     return expected, not large.is_decoded
 
 
+@pytest.mark.costly_after(5)
 @pytest.mark.parametrize("name", ORACLES)
 def test_arrays_match_the_definition_on_small_histories(name):
     oracle, on_arrays = case(name), 0

@@ -134,6 +134,7 @@ PLANTED = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", PLANTED)
 def test_planted_anomalies_are_found_in_larger_histories(name):
     lines = lagging(600, 1)

@@ -63,6 +63,7 @@ def test_each_anomaly_has_its_type_and_violates_its_models(texts, broken, type_)
         assert all(model in anomaly.rules_out for anomaly in verdict.anomalies if type_ != "internal")
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("texts", "broken", "type_"), ANOMALIES)
 @pytest.mark.parametrize("by_sessions", [False, True])
 def test_anomaly_planted_in_a_large_history_is_found(texts, broken, type_, by_sessions):
@@ -280,6 +281,7 @@ def test_large_valid_histories_get_a_verified_order(given):
         )
 
 
+@pytest.mark.costly
 def test_snapshots_that_lag_are_snapshot_isolated_and_not_serializable():
     given = valid_history(6, 800, keys=8, snapshots=True)
     assert check(given, "strong-snapshot-isolation").valid is True
@@ -293,6 +295,7 @@ def test_the_same_input_gives_the_same_output():
     assert check_serial(txns, "serializable") == check_serial(txns, "serializable")
 
 
+@pytest.mark.costly
 @pytest.mark.skipif(not CORPORA.is_dir(), reason="no recorded histories here")
 @pytest.mark.parametrize(
     ("path", "serializable", "snapshots"),

@@ -35,6 +35,7 @@ def run_pruning(history, few):
         return events, PrunedGraph(events)
 
 
+@pytest.mark.costly
 def test_plain_and_numpy_pruning_agree():
     settled = dead = 0
     for seed in range(60):

@@ -61,6 +61,7 @@ def test_a_name_means_the_same_in_every_format(tmp_path, capsys, form, txns, vio
     assert "Error" not in printed
 
 
+@pytest.mark.costly_after(2)
 @pytest.mark.parametrize("header", [{}, {"order": "session"}], ids=["timed", "sessions"])
 @pytest.mark.parametrize("form", ["lists", "registers"])
 @pytest.mark.parametrize("model", MODELS)

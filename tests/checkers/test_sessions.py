@@ -138,6 +138,7 @@ def test_register_checker_passes_on_session_options():
         LinearizableRegister(versions="clock")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("added", "expected"),
     [

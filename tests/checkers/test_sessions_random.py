@@ -8,6 +8,7 @@ from testkit.checkers import oracle_memory
 from testkit.checkers.compare_sessions import KINDS, OPTION_SETS, compare
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("way", OPTION_SETS, ids=lambda way: "-".join(map(str, way.values())))
 def test_random_histories_match_the_oracle(kind, way):

@@ -245,6 +245,7 @@ def large():
     return valid_set_history(5000, 40)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("plant", PLANTS)
 def test_one_thing_broken_in_a_large_history_is_the_only_thing_found(large, plant):
     ops = [Op(op.index, op.time, op.process, op.type, op.f, op.value, node=op.node) for op in large.ops]

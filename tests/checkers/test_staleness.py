@@ -144,6 +144,7 @@ def with_faults(recorded, rng):
     return History(ops), spans
 
 
+@pytest.mark.costly
 def test_distribution_matches_the_individual_reads():
     stale = overlapping = 0
     for i in range(300):

@@ -211,6 +211,7 @@ class CorrectNode:
         return (vars(self) | derived)[field]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(10))
 def test_torn_reads_and_unseen_restarts_of_correct_nodes_break_no_rule(seed):
     rng = Random(seed)

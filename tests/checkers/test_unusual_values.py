@@ -232,6 +232,7 @@ def test_several_registers_of_one_key(check_file, as_model):
     assert check_file(*writes, ("read", request, [7, [["r", 0, 3], ["r", 1, 2]]]), as_model=as_model).valid is False
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     "calls",
     [

@@ -43,6 +43,7 @@ def measure_down_s(row):
     return max(row[kind]["down_s"] for kind in ("writes", "reads") if row.get(kind))
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("make", [write_new_keys, read_new_keys, use_lasting_keys])
 @pytest.mark.parametrize(("busy_share", "rate"), [(0.02, 50), (0.08, 50), (0.4, 50), (0.4, 12)])
 def test_refusals_at_the_healthy_rate_are_no_outage(make, busy_share, rate):
@@ -51,6 +52,7 @@ def test_refusals_at_the_healthy_rate_are_no_outage(make, busy_share, rate):
         assert (verdict.valid, measure_down_s(row)) == (True, 0), seed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("make", [write_new_keys, read_new_keys, use_lasting_keys])
 @pytest.mark.parametrize("trouble", [REFUSE, BUSY, HANG])
 def test_a_busy_system_has_the_outage_of_its_fault_and_no_more(make, trouble):
@@ -60,6 +62,7 @@ def test_a_busy_system_has_the_outage_of_its_fault_and_no_more(make, trouble):
         assert measure_down_s(row) == pytest.approx(4, abs=0.6), seed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("make", [write_new_keys, read_new_keys])
 @pytest.mark.parametrize(("busy_share", "trouble", "share"), [(0.08, REFUSE, 1 / 8), (0.4, REFUSE, 1 / 8), (0.08, BUSY, 1 / 3)])
 def test_a_dead_shard_or_a_raised_rate_shows_among_usual_refusals_until_it_ends(make, busy_share, trouble, share):

@@ -148,12 +148,14 @@ def assert_confirmed(checker, history, context):
     return len(verdict.anomalies)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("name", "options", "expected", "make", "shape"), CASES)
 def test_true_witnesses_pass_under_every_option(name, options, expected, make, shape):
     checker, context = find("checkers", name)(**options), CheckContext(expected=expected)
     assert sum(assert_confirmed(checker, make(random.Random(seed), 25, **shape), context) for seed in range(100, 120)) > 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", special_purpose.CASES)
 def test_true_witnesses_of_special_checkers_pass(name):
     made = [special_purpose.case(name).random_history(random.Random(seed)) for seed in range(150)]
@@ -291,6 +293,7 @@ def verify_witness(history, anomaly):
 """
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("value", "code"), [(3, 1), (4, 2)])
 def test_a_users_checker_may_have_a_verifier(tmp_path, value, code):
     (tmp_path / "odd.py").write_text(USER_CHECKER)

@@ -52,6 +52,7 @@ EXPECTED_LEVELS = {
 }
 
 
+@pytest.mark.costly_after(1)
 @recorded
 @pytest.mark.parametrize(("path", "kept"), EXPECTED_LEVELS.items())
 def test_recorded_histories_satisfy_the_expected_level(path, kept):
@@ -152,6 +153,7 @@ def test_long_transaction_is_quoted_only_in_part():
     assert anomaly.type == "fractured-read-process" and "T2 = (r x null; …) by process 0" in anomaly.message
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_anomalies_are_found_by_name(name):
     txns = valid(900, 5)
@@ -168,6 +170,7 @@ def test_planted_anomalies_are_found_by_name(name):
         assert check(history, weaker).valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_anomalies_are_found_by_the_fast_path(name):
     txns = valid(2500, 6, keys=3000)  # more keys than the first table of the kernels holds

@@ -65,6 +65,7 @@ def test_weak_level_is_decided_when_causes_cost_too_much(level, monkeypatch):
     assert min(seen["True", True], seen["False", False]) > 5, seen
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("keys", [5, 50])
 @pytest.mark.parametrize("level", [Level.READ_COMMITTED, Level.READ_ATOMIC])
 def test_weak_level_finds_partial_reads_of_small_and_large_transactions(monkeypatch, keys, level):

@@ -75,6 +75,7 @@ def test_4_a_fractured_read_without_a_version_order():
     assert check_as(history, "rw-register", "read-committed").valid is True
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("size", [100, 300, 3000])
 def test_5_linearizable_keys_of_a_strictly_serializable_history(tmp_path, size, sample):
     """Elle: false cyclic-versions in half of the runs."""
@@ -85,6 +86,7 @@ def test_5_linearizable_keys_of_a_strictly_serializable_history(tmp_path, size, 
         assert results.valid is True, (seed, results.counts, results.reason, results.error)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rate", [0.01, 0.05])
 def test_6_stale_reads_by_the_hundred(tmp_path, rate):
     """Elle: a time-out for each component, counts that differ between runs. Here: the same twice, each with its witness."""
@@ -129,6 +131,7 @@ def test_10_an_element_whose_writer_has_no_known_outcome():
     assert check_as(concurrent(("info", [["w", 1, 1]]), ("ok", [["r", 1, 1]])), "rw-register").valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("expected", ["serializable", "snapshot-isolation"])
 def test_11_hot_keys_without_a_version_order(tmp_path, expected):
     """PolySI: > 120 s; dbcop: > 60 s."""
@@ -155,6 +158,7 @@ def test_13_many_clients_on_unique_values(clients):
     assert check_as(spoilt, "register").valid is False
 
 
+@pytest.mark.costly
 def test_13_crashed_operations_and_a_violation_at_the_very_end():
     """Porcupine: unknown after 30 s."""
     history = valid_history(1000, 1, clients=5, kind="cas", crashed=40)

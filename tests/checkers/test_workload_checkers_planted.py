@@ -353,6 +353,7 @@ def test_planted_anomaly_is_detected(checker, build, options, type_, plant):
     assert all(module.verify_witness(broken, anomaly) for anomaly in verdict.anomalies)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("build", sorted({entry[1] for entry in PLANTED}, key=lambda build: build.__name__))
 def test_the_untouched_history_is_valid(build):
     checker = next(entry[0] for entry in PLANTED if entry[1] is build)

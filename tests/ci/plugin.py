@@ -11,7 +11,7 @@ import pytest
 from tests.ci import retries, skips
 from tests.ci.isolation import Isolation
 from tests.ci.progress import Progress
-from tests.ci.tiers import Tier, choose_tier, is_cluster, list_markers, list_named_files
+from tests.ci.tiers import Tier, choose_tier, is_cluster, list_markers, list_named_files, mark_later_cases
 
 FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
 STARTED = pytest.StashKey[float]()
@@ -62,6 +62,7 @@ class Runner:
         for item in items:
             item.user_properties.append(("id", item.nodeid))  # xdist may change the id
             item.add_marker(pytest.mark.xdist_group("clusters" if is_cluster(item) else item.nodeid.partition("::")[0]))
+        mark_later_cases(items)
         kept = self._select(items)
         self.config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
         items[:] = [item for item in items if item.nodeid in kept]

@@ -46,6 +46,7 @@ def costly(*values):
 TIMING = "@pytest.mark.timing\ndef test_it(tmp_path):\n    "
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("body", "code", "printed"),
     [
@@ -89,6 +90,7 @@ def test_skip_for_missing_software_fails(tmp_path, body, code):
     assert done.returncode == code and ("CI does not accept" in done.stdout) == bool(code), done.stdout
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("statement", "outcome"),
     [
@@ -143,6 +145,14 @@ def test_markers_decide_the_tier(tmp_path, words, selected):
     assert list_passed(tmp_path, *words.split()) == selected
 
 
+@pytest.mark.parametrize(("words", "cases"), [("", "bc"), costly("--ci", "abcd")])
+def test_only_the_first_cases_may_be_quick(tmp_path, words, cases):
+    body = "@pytest.mark.costly_after(2)\n"
+    body += "@pytest.mark.parametrize('case', [pytest.param('a', marks=pytest.mark.costly), *'bcd'])\n"
+    write_suite(tmp_path, body + "def test_it(case): pass\n")
+    assert list_passed(tmp_path, *words.split()) == [f"it[{case}]" for case in cases]
+
+
 # Each statement, and the marker that it needs. Audit events stand for other hosts, so that a broken hook lets nothing out.
 CONNECT = "import os, socket; socket.socket(socket.AF_UNIX).connect(os.environ['DOCKER_HOST'].removeprefix('unix://'))"
 ATTEMPTS = {
@@ -189,6 +199,7 @@ def test_only_a_marked_test_reaches_the_engine_when_all_tests_run(tmp_path, engi
         engine.accept()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("user", "is_refused"), [("test_marked", False), ("test_quick", True)])
 def test_a_clean_up_after_a_quick_test_is_refused_only_if_its_set_up_was_isolated(tmp_path, engine, user, is_refused):
     fixture = f"@pytest.fixture(scope='session')\ndef project():\n    yield\n    {CONNECT}\n"

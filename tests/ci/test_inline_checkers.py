@@ -32,6 +32,7 @@ def test_a_checker_that_raises_gives_unknown():
     assert verdict.valid == "unknown" and "ZeroDivisionError" in verdict.reason
 
 
+@pytest.mark.costly
 @pytest.mark.forks
 def test_a_run_has_the_same_results_with_both_runners(tmp_path, monkeypatch):
     run = play(tmp_path, Store(fences=False), [{"fault": "pause", "target": "primary", "at": 1, "for": 4}], seconds=6)

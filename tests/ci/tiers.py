@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Set
+from collections import Counter
+from collections.abc import Iterable, Set
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,19 @@ def choose_tier(markers: Set[str]) -> Tier:
     if markers & {"cluster", "costly", "external"}:
         return Tier.CI
     return Tier.QUICK
+
+
+def mark_later_cases(items: Iterable[pytest.Item]) -> None:
+    """Of each test with the marker `costly_after(N)`, mark all quick cases but the first N as costly."""
+    seen: Counter[str] = Counter()
+    for item in items:
+        marker = item.get_closest_marker("costly_after")
+        if marker is None or choose_tier(list_markers(item)) is not Tier.QUICK:
+            continue
+        test = item.nodeid.partition("[")[0]
+        seen[test] += 1
+        if seen[test] > marker.args[0]:
+            item.add_marker(pytest.mark.costly)
 
 
 def is_cluster(item: pytest.Item) -> bool:

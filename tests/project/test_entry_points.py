@@ -70,6 +70,7 @@ def test_a_checker_of_another_package_recognises_its_histories(site):
     assert "2 of 4 operations, still drawn-twice" in shrunk.stdout
 
 
+@pytest.mark.costly
 def test_broken_package_does_not_affect_other_checkers(site):
     (site / "tickets.py").write_text("import a_library_that_is_not_there\n")
     file = site / "register.jsonl"
@@ -85,6 +86,7 @@ def test_broken_package_does_not_affect_other_checkers(site):
     assert "one-ticket-each of the package tickets cannot be loaded" in asked.stderr
 
 
+@pytest.mark.costly
 def test_a_format_of_another_package_recognises_its_files(site):
     (site / "client_log.py").write_text((TOP / "examples" / "extend" / "client_log.py").read_text())
     assert splitbrain(site, "check", LOG).returncode == 254
@@ -96,6 +98,7 @@ def test_a_format_of_another_package_recognises_its_files(site):
     assert splitbrain(site, "check", LOG, "--format", "client-log").stdout == done.stdout
 
 
+@pytest.mark.costly
 def test_broken_format_does_not_affect_other_formats(site):
     register(site, "formats", "broken = not_there:Broken")
     file = site / "one.jsonl"

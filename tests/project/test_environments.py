@@ -88,6 +88,7 @@ class Endless(sb.Invariant):
 """
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_checker_process_exits_when_command_is_killed(tmp_path, number):
     (tmp_path / "endless.py").write_text(ENDLESS)
@@ -141,6 +142,7 @@ def test_a_workers_file_outside_its_run_is_refused(tmp_path, name):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("hook", ["build_wheel", "build_editable", "build_sdist"])
 def test_a_checkout_without_links_is_not_built(tmp_path, hook):
     (tmp_path / "splitbrain").mkdir()

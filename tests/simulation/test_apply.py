@@ -64,6 +64,7 @@ def test_the_printed_line_accepts_the_finding(tmp_path):
     assert apply(tmp_path / "second", SINGLE, ERASES, "apply", "--accept", str(tmp_path / "accept.toml")).exit_code == 0
 
 
+@pytest.mark.costly
 def test_no_other_row_is_played_if_the_changed_project_does_not_come_up(tmp_path):
     assessment = apply(tmp_path, SINGLE, BREAKS, "power-cut")
     (missing,) = [part for part in assessment.results.assessed.not_played if part.is_missing]
@@ -71,11 +72,13 @@ def test_no_other_row_is_played_if_the_changed_project_does_not_come_up(tmp_path
     assert STUCK_LINE in missing.not_played
 
 
+@pytest.mark.costly
 def test_without_its_row_only_the_changed_project_is_assessed(tmp_path):
     assessment = apply(tmp_path, SINGLE, BREAKS, "power-cut,-apply", syncs=False)
     assert {failure: row.valid for failure, row in assessment.rows.items()} == {"power-cut": False}
 
 
+@pytest.mark.costly
 def test_a_replay_applies_the_override_again(tmp_path):
     first = apply(tmp_path, SINGLE, ERASES, "apply")
     assert tomllib.loads((first.folder / "plan.toml").read_text())["apply"].endswith("change.yaml")
@@ -86,6 +89,7 @@ def test_a_replay_applies_the_override_again(tmp_path):
     assert replayed["tested"]["applied"]["emptied"]
 
 
+@pytest.mark.costly
 def test_a_replay_that_never_applies_the_override_gives_no_verdict(tmp_path):
     part = apply(tmp_path, SINGLE, ERASES, "apply").get_part("apply")
     (tmp_path / "kill.toml").write_text('[[line]]\nfault = "kill"\ntarget = "n1"\nat = 1\nfor = 1\n')
@@ -110,10 +114,12 @@ def test_someone_elses_override_needs_consent_even_for_ones_own_project(tmp_path
     assert "theirs.yaml, and run its steps" in capsys.readouterr().err
 
 
+@pytest.mark.costly
 def test_stop_on_anomaly_ends_with_the_change(tmp_path):
     assert list(apply(tmp_path, SINGLE, ERASES, "primary-kill", "--stop-on-anomaly").rows) == ["apply"]
 
 
+@pytest.mark.costly
 def test_repeats_do_not_ignore_an_override(tmp_path, capsys):
     weak = run(tmp_path, Store(nodes=1, syncs=False), "--nemesis", "assess,power-cut")
     (tmp_path / "change.yaml").write_text(json.dumps({EFFECT_KEY: KEEPS, STORE_KEY: {"syncs": True}}))
@@ -134,6 +140,7 @@ def test_a_search_of_the_stored_plan_is_one_of_the_changed_project(tmp_path, mon
     assert [(plan.apply, Path(plan.compose_files[-1]).name) for plan in searched] == [("", "change.yaml")]
 
 
+@pytest.mark.costly
 def test_an_override_that_cannot_be_rehearsed_is_not_valid(tmp_path, monkeypatch):
     monkeypatch.setattr(
         parts, "find_omission", lambda failure, _: parts.Omission("the clients cannot follow") if failure.name == "apply" else None
@@ -142,6 +149,7 @@ def test_an_override_that_cannot_be_rehearsed_is_not_valid(tmp_path, monkeypatch
     assert (assessment.exit_code, assessment.rows["primary-kill"].valid) == (2, True)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "rows",
     [pytest.param("primary-kill", marks=pytest.mark.costly), pytest.param("primary-crash", marks=pytest.mark.costly), "apply,default"],
@@ -162,6 +170,7 @@ def test_a_store_is_not_excused_as_a_cache_once_the_override_has_taken_its_volum
     assert [service.cache for service in record.services] == [""]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("event", "fields", "broken"),
     [
@@ -175,6 +184,7 @@ def test_a_change_that_keeps_the_data_can_still_fail(tmp_path, event, fields, br
     assert sb.check(folder).results.broken == broken
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("effect", [pytest.param(KEEPS, marks=pytest.mark.costly), ERASES])
 def test_a_rehearsal_that_went_wrong_gives_no_verdict(tmp_path, effect):
     folder = apply(tmp_path, SINGLE, effect, "apply").get_part("apply").folder

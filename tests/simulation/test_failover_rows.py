@@ -53,11 +53,13 @@ def test_the_finding_can_be_accepted(tmp_path):
     assert (row.valid, row.findings[0].accepted) == (True, "we fail over by hand")
 
 
+@pytest.mark.costly
 def test_an_isolated_primary_that_keeps_its_role_needs_no_successor(tmp_path):
     row, _ = play_row(tmp_path, IDLE, "primary-isolation")
     assert (row.valid, row.new_primary) == (True, "")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("admits", "overloaded", "valid", "says"),
     [
@@ -75,6 +77,7 @@ def test_the_verdict_depends_on_the_evidence(tmp_path, admits, overloaded, valid
     assert row.cures == ([PROMOTE] if admits == "refusal" else [])
 
 
+@pytest.mark.costly
 def test_a_replica_that_answers_no_poll_may_have_been_promoted(tmp_path, monkeypatch):
     note_answer = target.note_role_answer
     monkeypatch.setattr(target, "note_role_answer", lambda node, has_answered: note_answer(node, has_answered and node != "n3"))
@@ -100,12 +103,14 @@ def test_a_slow_manager_gets_the_time_that_its_timers_need(tmp_path):
     assert row.writes_down_s > USUAL_WAIT_S
 
 
+@pytest.mark.costly
 def test_timers_that_outlast_the_longest_wait_leave_the_row_undecided(tmp_path):
     row, printed = play_row(tmp_path, replace(IDLE, admits="nothing", election_delay_s=2 * MAX_TAKEOVER_S), "primary-kill")
     assert row.valid == "unknown"
     assert "but the timers of the controller allow" in printed
 
 
+@pytest.mark.costly
 def test_a_project_without_a_manager_has_only_a_cost(tmp_path):
     row, printed = play_row(tmp_path, Store(fails_over=False), "primary-kill")
     assert row.valid is True
@@ -113,6 +118,7 @@ def test_a_project_without_a_manager_has_only_a_cost(tmp_path):
     assert [cure.action for cure in row.cures] == ["For a failover, add a manager such as a controller"]
 
 
+@pytest.mark.costly
 def test_a_primary_that_outlasts_its_coordinator_costs_nothing(tmp_path):
     row, _ = play_row(tmp_path, MANAGED, "coordinator-down", "--max-outage", "10s")
     assert (row.valid, row.writes_down_s, row.cures) == (True, 0, [])
@@ -127,6 +133,7 @@ def test_writes_that_stop_without_the_coordinator_are_a_cost(tmp_path):
     assert FAILSAFE.action in read_assessment(tmp_path / "store" / "latest").override.unapplied
 
 
+@pytest.mark.costly
 def test_that_cost_exceeds_any_limit_on_the_outage(tmp_path):
     row, printed = play_row(tmp_path, DEPENDENT, "coordinator-down", "--max-outage", "20s")
     assert (row.valid, list_types(row)) == (False, ["outage-too-long"])

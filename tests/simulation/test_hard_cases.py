@@ -28,6 +28,7 @@ def two_isolations(tmp_path_factory):
     return play(tmp_path_factory.mktemp("run"), SPLITTING, lines, 11, "--healthy", "2", "-w", "reads=0.1")
 
 
+@pytest.mark.costly
 def test_no_write_is_said_to_be_missing_before_it_was_acknowledged(two_isolations):
     losses = two_isolations.results.at_end[0].lost
     assert losses and all(loss.acknowledged_s[1] <= loss.between_s[1] for loss in losses)
@@ -56,6 +57,7 @@ def test_a_new_primary_has_not_served_when_the_old_one_ended_the_outage(tmp_path
     assert list_mismatches(run) == []
 
 
+@pytest.mark.costly
 def test_a_later_power_cut_does_not_make_syncing_the_fix_for_a_failover(tmp_path):
     lines = [
         {"fault": "kill", "target": "n1", "at": 0.5, "for": 0.8},
@@ -67,6 +69,7 @@ def test_a_later_power_cut_does_not_make_syncing_the_fix_for_a_failover(tmp_path
     assert [fix.action for fix in run.results.fixes] == ["Set waits_for_replicas"]
 
 
+@pytest.mark.costly
 def test_the_precision_covers_a_shard_that_failed_before_all_did(tmp_path):
     lines = [{"fault": "partition", "target": "n1", "at": 1.4, "for": 1.5}, {"fault": "kill", "target": "all", "at": 2.2, "for": 4.9}]
     run = play(tmp_path, Store(shards=2, fails_over=False), lines, 8, "--healthy", "2")

@@ -79,6 +79,7 @@ def test_a_stuck_replica_can_be_accepted(tmp_path, hold_back):
     assert play_row(tmp_path / "second", "--accept", str(tmp_path / "accepted.toml")).exit_code == 0
 
 
+@pytest.mark.costly
 def test_on_a_running_project_it_may_only_be_busy(tmp_path, hold_back, monkeypatch):
     hold_back(inf, 0)
     monkeypatch.setattr(driver, "RowEnd", lambda plan, *others: RowEnd(replace(plan, compose="shop"), *others))
@@ -86,6 +87,7 @@ def test_on_a_running_project_it_may_only_be_busy(tmp_path, hold_back, monkeypat
     assert (row.valid, [reason.code for reason in row.reasons]) == ("unknown", ["replicas-unsettled"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("wait_s", "writes_per_s"), [pytest.param(RECONNECT_S - 10, 1000, marks=pytest.mark.costly), (0, 0.1)], ids=["late", "slow"]
 )
@@ -96,6 +98,7 @@ def test_a_replica_that_is_catching_up_passes(tmp_path, hold_back, wait_s, write
     assert (assessment.exit_code, assessment.rows[ROW].valid) == (0, True)
 
 
+@pytest.mark.costly
 def test_a_former_primary_is_compared_although_it_failed_before_its_data_was_seen(tmp_path, hold_back, monkeypatch):
     calls = itertools.count()
 

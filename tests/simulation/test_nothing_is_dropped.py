@@ -81,6 +81,7 @@ def check_again(folder):
         return main(["check", str(folder)])
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("seed", [*list_seeds(CI_SEEDS, quick=3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
 def test_only_a_harmless_assessment_exits_with_0(tmp_path, seed):
     case = draw_case(seed)
@@ -109,6 +110,7 @@ def test_a_crash_on_a_busy_machine_stands_and_needs_no_second_try(tmp_path):
     assert "Segmentation fault" in assessment.printed
 
 
+@pytest.mark.costly
 def test_an_accepted_loss_in_a_first_try_is_shown_and_fails_without_its_line(tmp_path):
     assessment = play_case(tmp_path, Case(Store(mishaps=("overload", "loss")), accepted={("lost-write", "primary-kill"): 1}))
     assessed = assessment.results.assessed

@@ -12,6 +12,7 @@ QUICK_SEEDS = (*range(5), 106, 322)
 SLOW_SEEDS = [seed for seed in range(120) if seed not in QUICK_SEEDS]
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
 def test_the_results_are_true(tmp_path, seed):
     assert list_mismatches(play_random_run(tmp_path, seed)) == []

@@ -25,6 +25,7 @@ def test_the_fix_names_the_folder_and_the_misplaced_volume_but_no_setting(tmp_pa
     assert fix.action.startswith(f"Mount a new named volume at {DATA_FOLDER} in db1")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("store", [MISPLACED, pytest.param(NO_VOLUMES, marks=pytest.mark.costly)])
 def test_the_printed_line_accepts_the_finding(tmp_path, store):
     printed = run(tmp_path / "first", store, *ONLY_THE_ROW).printed
@@ -45,6 +46,7 @@ def test_a_cluster_without_volumes_or_restart_policies_fails_and_gets_named_volu
     assert f"named volume for each at {DATA_FOLDER}" in fix.action
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("store", "limit"), [(NO_VOLUMES, "0s"), pytest.param(NO_VOLUMES, "1h", marks=pytest.mark.costly), (MISPLACED, "1h")]
 )
@@ -54,6 +56,7 @@ def test_erased_data_exceeds_every_time_limit_on_the_loss(tmp_path, store, limit
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("store", [pytest.param(Store(nodes=1), marks=pytest.mark.costly), MISPLACED])
 def test_an_up_that_was_not_played_to_its_end_gives_no_verdict(tmp_path, store):
     folder = run(tmp_path, store, *ONLY_THE_ROW).get_part("recreate").folder
@@ -69,12 +72,14 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
     assert [episodes.valid for episodes in assessment.results.assessed.episodes] == [True]
 
 
+@pytest.mark.costly
 def test_a_cache_needs_no_volume(tmp_path):
     own = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW).get_part("recreate").results
     row = judge_row(Try(Part("cache", "recreate", ""), own, is_cache=True, accepted={})).row
     assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])
 
 
+@pytest.mark.costly
 def test_a_limit_without_a_bound_accepts_erased_data(tmp_path):
     assessment = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW, "--max-loss", "any")
     assert assessment.exit_code == 0

@@ -76,6 +76,7 @@ def test_a_fix_without_effect_is_withdrawn_and_the_other_stays(tmp_path, written
     assert assessment.results.assessed.override.applied == [WAIT]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("harmful", "sound"), [(SYNC, WAIT), (WAIT, SYNC)])
 def test_only_the_fix_that_harms_is_withdrawn(tmp_path, written, harmful, sound):
     written[harmful][EFFECT_KEY] = ERASES
@@ -85,6 +86,7 @@ def test_only_the_fix_that_harms_is_withdrawn(tmp_path, written, harmful, sound)
     assert read_switches(assessment) == written[sound]
 
 
+@pytest.mark.costly
 def test_a_fix_that_breaks_its_row_in_a_new_way_harms(tmp_path, written):
     written[SYNC]["rejoins"] = False
     assessment = run(tmp_path, Store(syncs=False), "--nemesis", POWER_CUT)
@@ -92,6 +94,7 @@ def test_a_fix_that_breaks_its_row_in_a_new_way_harms(tmp_path, written):
     assert not assessment.results.assessed.override.command
 
 
+@pytest.mark.costly
 def test_a_fix_with_which_no_fresh_copy_starts_harms(tmp_path, written, monkeypatch):
     def fail(_):
         raise SetupError("its first start fails")
@@ -100,6 +103,7 @@ def test_a_fix_with_which_no_fresh_copy_starts_harms(tmp_path, written, monkeypa
     assert read_outcomes(run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)) == {SYNC: ("harms", True)}
 
 
+@pytest.mark.costly
 def test_without_the_time_to_find_the_culprit_no_suspect_stays(tmp_path, written, monkeypatch):
     written[SYNC][EFFECT_KEY] = ERASES
     ends = iter([""])
@@ -108,6 +112,7 @@ def test_without_the_time_to_find_the_culprit_no_suspect_stays(tmp_path, written
     assert (set(read_outcomes(assessment).values()), read_switches(assessment)) == ({("unproven", True)}, None)
 
 
+@pytest.mark.costly
 def test_no_row_begins_after_the_time_of_the_episodes(tmp_path, written, monkeypatch):
     monkeypatch.setattr(rehearsal, "defaults", SimpleNamespace(ROUND_LIMIT=defaults.ROUND_LIMIT / 1000))
     assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)
@@ -115,6 +120,7 @@ def test_no_row_begins_after_the_time_of_the_episodes(tmp_path, written, monkeyp
     assert rehearsal.NO_TIME in " ".join(assessment.printed.split())
 
 
+@pytest.mark.costly
 def test_ctrl_c_only_ends_the_rehearsal(tmp_path, written, monkeypatch):
     def play_row(player, attempt, original=Player.play_row):
         played.append(attempt.part.failure)
@@ -129,6 +135,7 @@ def test_ctrl_c_only_ends_the_rehearsal(tmp_path, written, monkeypatch):
     assert (read_outcomes(assessment), read_switches(assessment)) == ({SYNC: ("not tried", False)}, {"syncs": True})
 
 
+@pytest.mark.costly
 def test_json_is_one_document_with_the_outcome(tmp_path, written, capfd):
     words = ["--nemesis", POWER_CUT, "--store", str(tmp_path / "store"), "--rate", str(RATE), "--json"]
     with clock.use(VirtualClock()):
@@ -138,6 +145,7 @@ def test_json_is_one_document_with_the_outcome(tmp_path, written, capfd):
     assert "<dt>cured" in (tmp_path / "store/latest/report.html").read_text().lower()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("words", [["--nemesis", "assess,power-cut"], ["--nemesis", POWER_CUT, "--stop-on-anomaly"]])
 def test_it_can_be_omitted(tmp_path, written, words):
     assessment = run(tmp_path, UNSYNCED_SERVER, *words)

@@ -20,6 +20,7 @@ def read_printed(assessment):
     return " ".join(assessment.printed.split())
 
 
+@pytest.mark.costly
 def test_a_replica_without_its_log_fails_the_row(tmp_path):
     assessment = play(tmp_path, FORGETFUL)
     row, part = assessment.rows[ROW], assessment.get_part(ROW)
@@ -38,6 +39,7 @@ def test_the_printed_line_accepts_that(tmp_path):
     assert play(tmp_path / "accepted", FORGETFUL, "--accept", str(accepted)).exit_code == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.costly), 2])
 def test_a_replica_that_gets_a_snapshot_passes(tmp_path, shards):
     assessment = play(tmp_path, Store(keeps_log=False, shards=shards))
@@ -52,12 +54,14 @@ def test_a_log_that_is_kept_passes_and_the_verdict_names_its_holder(tmp_path):
     assert "held by keeps_log" in read_printed(assessment)
 
 
+@pytest.mark.costly
 def test_a_kept_log_is_not_blamed_for_a_replica_that_survives_no_restart(tmp_path):
     assessment = play(tmp_path, Store(rejoins=False))
     assert assessment.rows[ROW].valid is False
     assert assessment.get_part(ROW).results.fixes == []
 
 
+@pytest.mark.costly
 def test_a_system_that_refuses_is_not_played(tmp_path, monkeypatch):
     async def refuse(self, access):
         raise Unsupported("only a superuser may")
@@ -68,6 +72,7 @@ def test_a_system_that_refuses_is_not_played(tmp_path, monkeypatch):
     assert f"{ROW} (only a superuser may)" in read_printed(assessment)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("outcome", [None, pytest.param(sb.Definite("connection refused"), marks=pytest.mark.costly)])
 def test_recycling_without_proof_is_unknown(tmp_path, monkeypatch, outcome):
     async def fail(self, access):

@@ -21,6 +21,7 @@ def get_omission(assessment, failure):
     return part.not_played
 
 
+@pytest.mark.costly
 def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assessment = run(tmp_path, Store(nodes=1, obeys_skew=False, needs_space=False), "--nemesis", "assess,clock-step,disk-full")
     assert (assessment.rows, assessment.results.valid) == ({}, "unknown")
@@ -28,6 +29,7 @@ def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("lapse", "verdict"),
     [pytest.param({}, True, marks=pytest.mark.costly), ({"unverified": "n1 writes to /srv, which is on no disk"}, "unknown")],
@@ -44,6 +46,7 @@ def test_a_full_disk_that_missed_the_data_is_a_gap_unlike_one_that_is_not_needed
     assert assessment.results.valid == verdict
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("is_overloaded", "verdict"), [(False, False), pytest.param(True, "unknown", marks=pytest.mark.costly)])
 def test_a_server_that_a_full_disk_breaks_silently_keeps_its_row(tmp_path, monkeypatch, is_overloaded, verdict):
     actions, broken, ready = SimulatedStore.full_disk_actions(None), set(), SimulatedStore.ready
@@ -62,12 +65,14 @@ def test_a_server_that_a_full_disk_breaks_silently_keeps_its_row(tmp_path, monke
     assert (assessment.rows["disk-full"].valid, assessment.results.valid) == (verdict, verdict)
 
 
+@pytest.mark.costly
 def test_a_server_that_cannot_tell_its_time_gets_the_step(tmp_path, monkeypatch):
     monkeypatch.setattr(SimulatedStore, "read_clock", AsyncMock(return_value=None))
     assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,clock-step")
     assert assessment.rows["clock-step"].valid is True
 
 
+@pytest.mark.costly
 def test_work_that_lacked_space_is_resumed_once_there_is_some(tmp_path, monkeypatch):
     actions, resumed = SimulatedStore.full_disk_actions(None), tmp_path / "resumed"
 
@@ -96,6 +101,7 @@ def test_the_aftermath_of_a_step_is_not_waited_for_twice(tmp_path):
     assert began_s["final"] - began_s["heal"] < 5
 
 
+@pytest.mark.costly
 def test_a_lease_that_runs_out_after_the_jump_back_belongs_to_the_row(tmp_path):
     assessment = run(tmp_path, Store(waits_for_replicas=False, steady_timers=False), "--nemesis", "assess,clock-step")
     row = assessment.rows["clock-step"]
@@ -113,6 +119,7 @@ def test_a_loss_on_a_full_disk_can_be_accepted(tmp_path):
     assert run(tmp_path / "second", store, *words, "--accept", str(accepted)).exit_code == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.costly)])
 def test_a_server_that_cannot_start_after_a_full_disk_fails_the_row(tmp_path, nodes):
     part = run(tmp_path, Store(nodes=nodes, keeps_files=False), "--nemesis", "assess,disk-full").get_part("disk-full")
@@ -127,6 +134,7 @@ def test_a_server_that_restarts_without_its_writes_fails_the_row(tmp_path):
     assert (row.valid, row.lost) == (False, len(assessment.get_part("disk-full").truth.lost))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.costly)])
 def test_the_restart_adds_nothing_to_the_row(tmp_path, monkeypatch, nodes):
     """Under load, it would lose the writes that this store has not replicated yet."""

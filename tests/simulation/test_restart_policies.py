@@ -19,6 +19,7 @@ def play_rows(folder, store, rows, *words):
     return assess(folder, store, "--nemesis", f"assess,{rows}", *words)
 
 
+@pytest.mark.costly
 def test_without_any_policy_the_server_stays_down_and_passes(tmp_path):
     assessment = play_rows(tmp_path, WITHOUT_POLICY, "primary-stop,primary-kill,primary-crash,reboot,power-cut")
     assert assessment.exit_code == 0
@@ -36,6 +37,7 @@ def test_an_outage_without_an_end_exceeds_any_limit(tmp_path):
     assert (row.valid, [finding.type for finding in row.findings]) == (False, ["stays-down"])
 
 
+@pytest.mark.costly
 def test_on_failure_survives_a_crash_but_no_reboot(tmp_path):
     assessment = play_rows(tmp_path, ON_FAILURE, "primary-kill,primary-crash,reboot")
     assert {failure: (row.valid, row.left_down) for failure, row in assessment.rows.items()} == {
@@ -58,18 +60,21 @@ def test_the_finding_can_be_accepted(tmp_path):
     assert (assessment.exit_code, [finding.accepted for finding in assessment.rows["reboot"].findings]) == (0, ["systemd runs up"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("policy", [pytest.param("always", marks=pytest.mark.costly), "unless-stopped"])
 def test_a_permanent_policy_leaves_nothing_down(tmp_path, policy):
     assessment = play_rows(tmp_path, Store(nodes=1, restart=policy), "reboot,power-cut", "--max-outage", "30s")
     assert [(row.valid, row.left_down, row.cures) for row in assessment.rows.values()] == [(True, [], [])] * 2
 
 
+@pytest.mark.costly
 def test_the_finding_does_not_stop_the_episodes(tmp_path):
     assessment = play_rows(tmp_path, ON_FAILURE, "reboot,default")
     assert assessment.rows["reboot"].valid is False
     assert assessment.results.assessed.episodes
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("nodes", "mechanism", "is_cautioned"),
     [(3, "crash", True), pytest.param(3, "power-cut", False, marks=pytest.mark.costly), (1, "crash", False)],
@@ -81,6 +86,7 @@ def test_the_cure_costs_more_where_a_quick_restart_could_empty_the_replicas(tmp_
     assert (cure.cost != COST) is is_cautioned
 
 
+@pytest.mark.costly
 def test_a_pooler_that_a_kill_keeps_from_starting_survives_a_reboot_but_no_power_cut(tmp_path):
     assessment = play_rows(tmp_path, Store(nodes=1, clears_lock=False), "reboot,power-cut", "-o", "ready_timeout=5")
     assert {failure: (row.valid, row.left_down) for failure, row in assessment.rows.items()} == {

@@ -35,6 +35,7 @@ def play_row(folder, store, failure, *words):
     return assessment, assessment.get_part(failure)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.costly), 2])
 def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
     monkeypatch.setattr(replication, "NEWS_LAG_S", 1000.0)
@@ -49,6 +50,7 @@ def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
     assert "two-primaries" in sb.check(part.folder).results.broken
 
 
+@pytest.mark.costly
 def test_a_primary_that_steps_down_late_is_only_a_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(replication, "NEWS_LAG_S", STEP_DOWN_S - 5)
     _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--final-wait", "1", "--rate", "10")
@@ -75,6 +77,7 @@ def split(tmp_path_factory):
     return play_row(tmp_path_factory.mktemp("split"), SPLIT, "primary-isolation")
 
 
+@pytest.mark.costly
 def test_a_split_brain_is_in_the_table_and_in_the_results(split):
     assessment, part = split
     (row,) = json.loads((assessment.folder / "results.json").read_text())["assessment"]
@@ -105,6 +108,7 @@ def test_two_primaries_that_go_unreported_are_noticed(split):
     assert list(compare_rivals(part._replace(results=replace(part.results, several_primaries=[])), part.truth))
 
 
+@pytest.mark.costly
 def test_stale_reads_fail_a_row_only_on_demand(tmp_path):
     assessment, part = play_row(tmp_path, STUBBORN, "primary-isolation")
     assert (assessment.exit_code, part.results.fixes) == (0, [])
@@ -124,12 +128,14 @@ def test_a_broken_promise_has_its_cause_and_can_be_accepted(tmp_path, monkeypatc
     assert accepted.exit_code == 0
 
 
+@pytest.mark.costly
 def test_a_lagging_replica_breaks_the_model_that_the_user_gives(tmp_path):
     assessment, part = play_row(tmp_path, LAGGING, "replica-restart", *CURRENT_READS)
     assert (assessment.exit_code, part.results.broken, part.results.fixes) == (1, ["stale-read"], [LAGGING_READS])
     assert part.results.staleness.max_s == pytest.approx(COPY_LAG_S, abs=0.1)
 
 
+@pytest.mark.costly
 def test_the_reads_of_the_load_are_measured_too(tmp_path):
     _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--consistency", "linearizable")
     assert not list_side_reads(part.folder)
@@ -172,6 +178,7 @@ def test_the_stored_reads_grow_only_with_the_writes(split):
     assert 0 < stored <= 2 * SPLIT.nodes * part.truth.acknowledged
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("style", "has_reads"), [pytest.param("row", True, marks=pytest.mark.costly), ("", False)], ids=["this release", "an earlier release"]
 )

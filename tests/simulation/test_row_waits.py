@@ -27,6 +27,7 @@ def has_waited(assessment, failure):
     return began["final"] - began["settle"] > FAILOVER_S / 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("store", "waits"),
     [
@@ -49,6 +50,7 @@ def test_recycling_its_log_puts_no_primary_in_doubt(tmp_path):
     assert not has_waited(assessment, "replica-absence")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("admits", ["setting", pytest.param("silence", marks=pytest.mark.costly)])
 def test_a_late_failover_and_its_loss_are_still_seen(tmp_path, admits):
     assessment = play_row(tmp_path, replace(HESITANT, admits=admits), "coordinator-down")
@@ -67,6 +69,7 @@ def test_only_the_managers_answer_keeps_the_row_open_for_that_failover(tmp_path,
     assert len(play_row(tmp_path, HESITANT, "coordinator-down").get_part("coordinator-down").truth.terms) == 1
 
 
+@pytest.mark.costly
 def test_a_row_waits_for_a_new_primary_that_is_slow_to_acknowledge(tmp_path, monkeypatch):
     delay_s, first_asked = 8.0, {}
     accepts_writes = Shard.accepts_writes

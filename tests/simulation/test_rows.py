@@ -173,6 +173,7 @@ def test_a_damaged_copy_is_replaced(assessed):
     assert list_failed(assessment) == ["replica-restart"]
 
 
+@pytest.mark.costly
 def test_a_single_server_has_no_rows_for_others(assessed):
     assessment = assessed(SINGLE)
     assert {part.failure for part in assessment.results.assessed.not_played} == {
@@ -192,6 +193,7 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         assert_row_is_true(assessment, failure)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rows", ["assess,primary-kill,primary-isolation", pytest.param("assess", marks=pytest.mark.costly)])
 def test_the_rows_of_two_shards_are_true(tmp_path, rows):
     rate = ("--rate", str(2 * RATE))  # so that each shard's figures are as precise as those of one

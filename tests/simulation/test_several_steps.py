@@ -37,6 +37,7 @@ def test_the_steps_follow_each_other(tmp_path, declare):
     assert row.new_primary == part.results.names[part.truth.terms[-1].node]
 
 
+@pytest.mark.costly
 def test_the_takeover_of_a_step_counts_even_if_another_has_the_longer_outage(tmp_path, declare):
     declare(lambda layout: [hit_primary(layout, 1.0, "kill"), {"fault": "pause", "target": "all", "for": 8.0}])
     assessment = assess(tmp_path, Store())
@@ -50,6 +51,7 @@ def test_a_row_is_not_played_if_a_later_step_is_refused(tmp_path, declare):
     assert (assessment.exit_code, [part.failure for part in assessment.results.assessed.not_played]) == (2, [NAME])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.costly), "stop"])
 def test_a_row_is_not_valid_if_a_step_selects_no_node(tmp_path, declare, fault):
     declare(lambda layout: [hit_replica(layout, 1.0, "stop"), {"fault": fault, "target": "others of all", "for": 1.0}])

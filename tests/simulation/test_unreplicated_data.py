@@ -32,6 +32,7 @@ def report(monkeypatch):
     return add_fields
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "failure",
     [pytest.param("primary-stop", marks=pytest.mark.costly), pytest.param("primary-kill", marks=pytest.mark.costly), "primary-isolation"],
@@ -52,6 +53,7 @@ def test_no_row_restarts_a_replica_that_the_data_lacks(tmp_path, report):
     assert assessment.results.assessed.services[0].nodes == 3
 
 
+@pytest.mark.costly
 def test_a_limit_on_downtime_makes_the_cure_a_fix(tmp_path, report):
     report(replicas=1)
     results = assess(tmp_path, UNREPLICATED, "--nemesis", "assess,primary-isolation", "--max-outage", "2s").results
@@ -59,6 +61,7 @@ def test_a_limit_on_downtime_makes_the_cure_a_fix(tmp_path, report):
     assert FEW_REPLICAS.action in [fix.action for fix in results.fixes]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("spared", "replica"), [pytest.param("n2", "n3", marks=pytest.mark.costly), ("n3", "n2")])
 def test_the_replica_that_restarts_has_the_data(tmp_path, report, spared, replica):
     report(replicas=2, without_replica=(spared,))
@@ -68,6 +71,7 @@ def test_the_replica_that_restarts_has_the_data(tmp_path, report, spared, replic
     assert not assessment.rows["replica-restart"].cures  # writes went on
 
 
+@pytest.mark.costly
 def test_a_row_records_what_its_load_took_from_the_project_and_what_it_assumes(tmp_path, report, monkeypatch):
     set_up = SimulatedStore.set_up
 

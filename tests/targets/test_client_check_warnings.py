@@ -18,6 +18,7 @@ LOG = """do = request['do']
     if do == 'Log.subscribe': answer = {'id': request['id'], %r: 'no groups'}"""
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("answer", "label", "exit_code"), [("ok", "ok", 0), ("fail", "warn", 0), ("nonsense", "WRONG", 1)])
 async def test_subscribe_is_optional_and_a_skipped_check_is_a_warning(tmp_path, capsys, unused_tcp_port, answer, label, exit_code):
     program = write_program(tmp_path, LOG % (unused_tcp_port, answer))

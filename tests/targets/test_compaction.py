@@ -111,6 +111,7 @@ async def test_crash_at_any_step_loses_and_resurrects_nothing(seed, power):
     assert [found async for found in find_failing_steps(seed, power)] == []
 
 
+@pytest.mark.costly
 async def test_kill_during_compaction_then_power_loss_during_recovery_loses_nothing():
     for step in range(1, 30):
         for later in range(1, 30):
@@ -137,6 +138,7 @@ async def test_write_after_log_rotation_is_durable_before_segment_is_written():
         assert open_cells(disk.after_power_loss(random.Random(seed))).states["lww"] == {"k0": WRITTEN, "k1": WRITTEN}
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("how", "power"),
     [
@@ -162,6 +164,7 @@ async def test_a_hint_survives_a_restart_unless_the_merge_forgets_it(log, left):
     assert open_cells(disk.after_kill(), log).keys("hint") == left
 
 
+@pytest.mark.costly
 async def test_disk_usage_does_not_grow_with_history():
     disk = FaultyDisk()
     cells = open_cells(disk)

@@ -145,6 +145,7 @@ def test_a_target_with_a_built_in_name_replaces_the_class_and_keeps_what_is_know
     assert guess_data_folders({"command": "redis-server --dir /data"}, {}) == ["/data"]
 
 
+@pytest.mark.costly
 def test_finding_the_repairs_imports_no_client_library_and_no_other_target():
     program = "import sys; from splitbrain.harness.check.remedies.repairs import list_repairs; list_repairs(); print(*sys.modules)"
     modules = set(subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=True).stdout.split())

@@ -11,6 +11,7 @@ from testkit.consensus.random_runs import play_random
 BUGS = [pytest.param(bug, id=bug.name) for bug in list_bugs("backup") if not bug.set_aside]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("seed", "node_count"), [(1, 3), (2, 3), (3, 3), (4, 5)])
 def test_correct_store_survives_random_faults(seed, node_count):
     cluster = play_random(Replica, seed, rate=50, node_count=node_count)
@@ -28,6 +29,7 @@ def test_script_shows_the_bug_and_passes_without_it(bug):
     assert not find_violations(play_script(Replica, SCRIPTS[bug.name]))
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("bug", BUGS)
 def test_bug_is_harmless_without_faults(bug):
     cluster = play_random(bug.core, seed=1, faults=(), seconds=1.0, rate=300)

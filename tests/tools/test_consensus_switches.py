@@ -13,6 +13,7 @@ from testkit.consensus.simulation import Simulation
 from testkit.consensus.switches import REALISTIC, Switches
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("core", [Raft, Replica])
 @pytest.mark.parametrize("switches", [REALISTIC, Switches(assertions=True, snapshot_every=20)], ids=["realistic", "frequent-snapshots"])
 def test_a_correct_server_follows_the_switches_and_fails_no_assertion(core, switches):

@@ -20,6 +20,7 @@ def page(monkeypatch):
     return importlib.import_module("page")
 
 
+@pytest.mark.costly
 def test_the_pages_have_the_figures_of_the_stored_data(page):
     blocks = page.format_evidence()
     stale = [path.name for path, text in page.fill_blocks(blocks).items() if text != path.read_text()]
@@ -45,6 +46,7 @@ def test_a_block_names_a_commit_only_if_all_its_rows_are_from_it(page, shown, ex
     assert expected in source
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "case", "change", "shown"),
     [

@@ -78,6 +78,7 @@ NAMES = sorted(BUGS)
 IDS = range(len(NAMES))  # test ids appear in reports and tables that everyone reads
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", NAMES, ids=IDS)
 def test_bug_is_visible_to_clients(name):
     script, seed = PROOFS[name]
@@ -85,6 +86,7 @@ def test_bug_is_visible_to_clients(name):
     assert play_script(script, Raft, seed) == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", NAMES, ids=IDS)
 def test_bug_is_harmless_without_faults(name):
     simulation = play_random(BUGS[name].core, seed=1, faults=(), seconds=2, rate=400)

@@ -36,6 +36,7 @@ def is_described(line, description):
     return cell in line or escape(description) in line
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("page", reference.PAGES)
 def test_committed_page_is_current(page):
     assert (reference.FOLDER / page).read_text() == reference.format_page(page), f"stale; run {reference.COMMAND}"
@@ -56,6 +57,7 @@ def test_every_exported_name_has_a_section():
     assert list_headings("python-api.md") == set(splitbrain.__all__)
 
 
+@pytest.mark.costly
 def test_every_public_member_is_listed_and_no_internal_one():
     sections = read_sections("python-api.md")
     for name, export in splitbrain._EXPORTS.items():
@@ -85,6 +87,7 @@ def test_every_option_has_its_description_choices_and_default(kind):
             assert "|" in default or (f"`{name}={default}`" if default else f"`{name}`") in line, (owner, name)
 
 
+@pytest.mark.costly
 def test_every_command_and_option_is_listed():
     commands = typer.main.get_command(app).commands
     assert list_headings("commands.md") == set(commands)

@@ -78,6 +78,7 @@ def make_lagging_database(op_ns=30, late_ns=100):
     return complete
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_causal_violation_is_caught_although_session_guarantees_hold(seed):
     history = simulate(limit(700, make_workload(seed=seed, hop=True).load()), make_lagging_database(), 6, ())

@@ -29,6 +29,7 @@ def test_a_race_on_one_node_is_caught(name, seed):
     assert try_broken(name, 1, seed)[0] == CAUGHT
 
 
+@pytest.mark.costly_after(5)
 @pytest.mark.parametrize("name", ["register, racy cas", "list-append", "write-skew", "bank", "mutex", "lock", "predicate-g2"])
 def test_one_client_gives_unknown_and_the_suggested_concurrency_gives_valid(name):
     verdict = play_defaults(name, 1, 1, broken=False, threads=1)
@@ -36,12 +37,14 @@ def test_one_client_gives_unknown_and_the_suggested_concurrency_gives_valid(name
     assert play_defaults(name, 1, 1, broken=False, threads=2).valid is True
 
 
+@pytest.mark.costly
 def test_a_cas_with_a_single_writer_is_unknown():
     verdict = play_defaults("register, racy cas", 3, 1, broken=True, parts="w,r")
     assert verdict.valid == "unknown" and "no cas overlapped any cas or write on the same key" in verdict.reason
     assert play_defaults("register, racy cas", 3, 1, broken=False, parts="w,w,r").valid is True
 
 
+@pytest.mark.costly
 def test_set_without_reads_reports_that_it_cannot_detect_stale_reads():
     outcome, said = try_broken("set", 3, 1)
     assert outcome == REPORTED and "-w reads=0.02" in said

@@ -40,6 +40,7 @@ def test_share_of_bugs_at_random_writes_that_shows(bug, after_s, at_least):
     assert measure_share(make_workload(), bug(1, 0.15, after_s), 15) >= at_least
 
 
+@pytest.mark.costly
 def test_contended_keys_alone_hide_a_write_that_is_lost_later():
     assert measure_share(make_workload(lasting=False), Losing(1, 1, 0.6), 20) < 0.2
 
@@ -50,6 +51,7 @@ def test_one_failover_shows_one_lost_write_unless_it_raced_with_another():
     assert verdicts.count(False) >= 7
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lease_s", "valid"), [(0.9, False), (0.5, True)])
 def test_one_failover_shows_a_lease_that_outlasts_the_election(lease_s, valid):
     for seed in SEEDS:
@@ -73,6 +75,7 @@ def test_writes_go_on_through_the_healthy_nodes_while_all_writers_wait():
     assert not [op for op in history.ops if op.process == 0 and op.f != "read"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cas", [False, True])
 def test_keys_are_used_again_after_a_read_and_all_are_read_at_the_end(cas):
     history, phases = run_planted(make_workload(cas=cas), Store(), 40 if cas else 25)
@@ -90,6 +93,7 @@ def test_keys_are_used_again_after_a_read_and_all_are_read_at_the_end(cas):
         assert sorted(op.value["key"] for op in ops if op.time >= phases[-1].start and op.node == node) == sorted(written)
 
 
+@pytest.mark.costly
 def test_most_changes_of_lasting_keys_are_a_cas_from_the_last_value():
     history, _ = run_planted(make_workload(cas=True), Store(), 5)
     changes = Counter((op.f, op.type) for op in history.ops if op.type != INVOKE and op.f != "read" and is_lasting(op))
@@ -106,12 +110,14 @@ def test_a_write_that_was_acknowledged_late_is_not_followed_by_a_change(is_late)
     assert any(followed) is not is_late
 
 
+@pytest.mark.costly
 def test_a_fast_load_takes_new_keys_instead_of_overwriting_young_ones():
     history, _ = run_planted(make_workload(), Store(), 2.5, rate=2000)
     writes = Counter(op.value["key"] for op in history.ops if op.type == OK and op.f == "write" and is_lasting(op))
     assert len(writes) > ENOUGH_KEYS + 20 and max(writes.values()) == 2
 
 
+@pytest.mark.costly
 def test_a_contended_key_is_never_left_alone_for_long():
     history, phases = run_planted(make_workload(), Store(), 5)
     times = [op.time for op in history.ops if op.type == INVOKE and not is_lasting(op) and op.time < phases[-1].start]
@@ -119,6 +125,7 @@ def test_a_contended_key_is_never_left_alone_for_long():
     assert 0.2 < len(times) / 1000 < 0.35
 
 
+@pytest.mark.costly
 def test_followers_that_refuse_everything_do_not_multiply_the_keys():
     def complete(op):
         return Op(-1, op.time + SECOND // 30, op.process, OK if op.process % 3 == 0 else FAIL, op.f, op.value)
@@ -127,6 +134,7 @@ def test_followers_that_refuse_everything_do_not_multiply_the_keys():
     assert len({op.value["key"] for op in history if is_lasting(op)}) <= ENOUGH_KEYS + 20
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("complete", [perfect, perfect_info, imperfect()])
 def test_values_of_a_key_increase(complete):
     values = defaultdict(list)

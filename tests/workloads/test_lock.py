@@ -53,6 +53,7 @@ def simulate_and_check(locks, use, ops=1500):
     return history, Linearizable(**spec.options).check(history, CheckContext(expected="linearizable"))
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("use", [False, True])
 @pytest.mark.parametrize(("late_ns", "valid"), [(0, True), (40, False)])
 def test_a_holder_that_stops_too_late_is_found(use, late_ns, valid):
@@ -62,6 +63,7 @@ def test_a_holder_that_stops_too_late_is_found(use, late_ns, valid):
     assert asked == {"acquire", "release", "use" if use else "holds"}
 
 
+@pytest.mark.costly
 def test_only_holders_use_a_lock_and_a_lock_with_many_crashes_is_retired():
     history, verdict = simulate_and_check(Locks(0, crash=0.1), use=True)
     assert verdict.valid is True

@@ -31,6 +31,7 @@ def group_by_key(ops):
     return keys
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("complete", [perfect, perfect_info, imperfect()])
 @pytest.mark.parametrize("cas", [False, True])
 def test_values_of_a_key_are_unique_and_growing_over_all_phases(complete, cas):

@@ -83,17 +83,20 @@ def test_readers_and_removes_work_together_and_agree_with_brute_force(store, ano
     assert compare(History(first_set), CheckContext()).differences == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("store", "counts"), [(Forgetting, (10, 0)), (ForgettingOnOneNode, (0, 10))])
 def test_lost_adds_are_counted_as_without_removes(store, counts):
     for removes in (0, 0.5):
         assert count_at_end(make_workload(removes=removes), store(), 5) == counts
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(3))
 def test_the_one_add_that_a_failover_loses_is_never_removed(seed):
     assert count_at_end(make_workload(seed), FailingOver(seed, 0.5, loses=True), 7) == (1, 0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("store", "valid"), [(Store, True), (IgnoringRemoves, False)])
 def test_the_arrays_leave_sets_with_removes_to_the_rules(store, valid):
     history, phases = run_planted(make_workload(removes=0.1), store(), 7)
@@ -107,6 +110,7 @@ def plays_removes(plan):
     return bool(list_removed(run_planted(set_up(plan).make_workload(NODES, "run"), Store(), 5, rate=60)[0]))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("settings", "removes"),
     [

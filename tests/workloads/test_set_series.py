@@ -67,6 +67,7 @@ def test_one_failover_shows_one_lost_add_and_a_lease_that_outlasts_the_election(
         assert check_planted(make_workload(seed), FailingOver(seed, 1.2 + 0.21 * seed, **bug), 5).valid is valid
 
 
+@pytest.mark.costly
 def test_reads_stay_small_and_every_set_is_read_on_every_node_at_the_end():
     workload, store = make_workload(), ListedByPrefix()
     history, phases = run_planted(workload, store, 16)
@@ -78,6 +79,7 @@ def test_reads_stay_small_and_every_set_is_read_on_every_node_at_the_end():
     assert check_history(workload, history, phases).valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("store", [OneSet, PreparedSet])
 def test_a_client_with_only_one_set_keeps_it_and_is_read_less_often_as_it_grows(store):
     workload = make_workload()

@@ -23,6 +23,7 @@ def play_with(change_read, **settings):
     return play("write-once", Changed, broken=False, seed=1, **settings)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("threads", [1, 4, 6])
 def test_lost_writes_are_counted_on_each_node(threads):
     history, _ = play_with(
@@ -36,6 +37,7 @@ def test_lost_writes_are_counted_on_each_node(threads):
     assert (counts.on_no_node, counts.not_on) == (len(acknowledged & {1, 2, 3, 4}), {"n2": len(acknowledged & {5, 6, 7, 8})})
 
 
+@pytest.mark.costly
 def test_a_final_read_is_repeated():
     calls = count()
 
@@ -47,6 +49,7 @@ def test_a_final_read_is_repeated():
     assert play_with(fail_sometimes)[1].valid is True
 
 
+@pytest.mark.costly
 def test_a_node_that_stops_answering_gives_unknown():
     def fail_late_keys(node, value):
         if node == "n3" and (value or 0) > 50:

@@ -353,6 +353,7 @@ def test_an_explanation_that_raises_changes_no_verdict(weak, monkeypatch, name):
     assert results.valid is True and "it broke" in make_report(results).format()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("losses", [[(5, 6), (5, 10)], [(5, 10), (5, 6)], [(0, 6), (5, 6)]])
 def test_one_printed_line_accepts_the_losses_of_both_tries(tmp_path, losses):
     assessment = SimulatedAssessment(tmp_path)

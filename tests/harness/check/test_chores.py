@@ -27,6 +27,7 @@ def judge(assessment):
     return msgspec.json.decode(results.to_json(), type=Results)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("name", "line"),
     [
@@ -64,6 +65,7 @@ def test_a_local_cause_that_the_copy_may_have_brought_is_a_warning(tmp_path):
     assert results.valid is True and "warning 1" in shown and DENIED in shown["why"] and "bind mount" in shown["what happened"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "line",
     [

@@ -88,6 +88,7 @@ def test_the_failover_time_is_no_durability_setting():
     assert "(T)" not in _advise_on_durability(Results(1, "run", False, tested=TESTED))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("time_limit", "round_limit", "is_noted"), [(60, 0, True), (600, 0, False), (60, 600, False)])
 def test_a_time_limit_without_room_for_an_episode_is_noted_at_the_start(capsys, time_limit, round_limit, is_noted):
     setup = set_up(Plan("etcd", nemesis=["default"], target_options={"T": 30}, time_limit=time_limit, round_limit=round_limit))

@@ -108,6 +108,7 @@ def fail(*arguments):
     raise KeyError("it broke")
 
 
+@pytest.mark.costly
 def test_the_samples_have_all_verdicts_and_set_off_every_rule(samples, check):
     assert {(each.case.context.is_run, check(each).valid) for each in samples} == {
         (is_run, valid) for is_run in (False, True) for valid in (True, False, "unknown")
@@ -115,6 +116,7 @@ def test_the_samples_have_all_verdicts_and_set_off_every_rule(samples, check):
     assert [rule.__name__ for rule in catalog.RULES if not any(list(rule(each)) for each in samples)] == []
 
 
+@pytest.mark.costly
 def test_shuffling_the_rules_changes_no_verdict(samples, check, monkeypatch):
     rng = Random(1)
     for evidence in samples:
@@ -133,6 +135,7 @@ def overrule(evidence, results):
     results.broken.clear()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("replacement", [None, fail, overrule], ids=["as they are", "raising", "overruling"])
 def test_no_explanation_changes_a_verdict(samples, check, monkeypatch, replacement):
     expected = [summarize(check(evidence)) for evidence in samples]
@@ -145,6 +148,7 @@ def test_no_explanation_changes_a_verdict(samples, check, monkeypatch, replaceme
         assert len(results.incomplete) == (steps if replacement is fail else 0), results.incomplete
 
 
+@pytest.mark.costly
 def test_a_rule_that_raises_passes_nothing_and_hides_no_finding(samples, check, monkeypatch):
     def waive_and_fail(evidence):
         yield Waiver("broken", Reason("any", "all is well"), (ALL,), (ALL,))

@@ -18,6 +18,7 @@ def test_a_run_that_breaks_a_borrowed_container_does_not_pass(tmp_path, is_borro
     assert play_breaking_app(SimulatedAssessment(tmp_path), "primary-kill", is_borrowed).valid == valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("not_played", ["", "its fault had no effect"], ids=["with a row", "without a row"])
 def test_an_assessment_that_breaks_a_borrowed_container_does_not_pass(tmp_path, not_played):
     assessment = SimulatedAssessment(tmp_path).play("replica-restart")

@@ -39,6 +39,7 @@ def test_parallel_output_equals_sequential_output(files, capsys, monkeypatch, op
     assert capsys.readouterr() == both and both.out.count("7.jsonl") >= 1
 
 
+@pytest.mark.costly
 def test_files_of_a_dead_worker_process_are_still_checked(files, capsys, monkeypatch):
     code = main(["check", *files])
     both = capsys.readouterr()
@@ -73,10 +74,12 @@ def count_forks(arguments, tmp_path, monkeypatch):
     return len(noted.read_text())
 
 
+@pytest.mark.costly
 def test_only_the_first_file_gets_a_process_for_its_checker(files, tmp_path, monkeypatch):
     assert count_forks(["check", *files], tmp_path, monkeypatch) == 1 + 2
 
 
+@pytest.mark.costly
 def test_a_checker_of_the_user_gets_a_process_for_each_file(files, tmp_path, monkeypatch, capsys):
     (tmp_path / "mine.py").write_text(
         "from splitbrain import Verdict\nclass Mine:\n"

@@ -49,6 +49,7 @@ def get(store):
     server.wait()
 
 
+@pytest.mark.costly
 def test_index_lists_every_run_with_its_verdict(get):
     text = get("/")[1].decode()
     assert text.index(OTHER) < text.index(RUN) and text.count('<td class="invalid">invalid</td>') == 2
@@ -133,6 +134,7 @@ def test_index_shows_the_options_of_each_run_as_text(get, store):
     assert [row["verdict"] for row in rows if row["name"] == folder.name] == ["not checked"]
 
 
+@pytest.mark.costly
 def test_port_out_of_range_is_a_usage_error(tmp_path, capsys):
     assert guarded(["serve", "--store", str(tmp_path), "--port", "70000"]) == 254
     assert "--port 70000 is out of range" in capsys.readouterr().err

@@ -110,6 +110,7 @@ def test_several_paths_give_worst_exit_code_and_one_json_line_each(files, given,
     assert [found["valid"] for found in objects] == [by_name[name] for name in given]
 
 
+@pytest.mark.costly
 def test_json_has_documented_fields(files):
     ended = splitbrain("check", files["lost"], files["unreadable"], "--json")
     found, error = (json.loads(line) for line in ended.stdout.splitlines())
@@ -151,6 +152,7 @@ def test_weaker_model_allows_but_reports_stale_read(tmp_path, check):
     assert check(own, "--consistency", "sequential")[0] == 1
 
 
+@pytest.mark.costly
 def test_stored_run_can_be_given_by_name(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     run = write_stored_run(tmp_path / "store" / "20260101T000000-x-abcdef", 400)

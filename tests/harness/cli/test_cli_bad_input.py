@@ -152,16 +152,19 @@ def test_bad_input_gives_one_sentence_and_hint(answers, line):
     assert done.stdout == ""
 
 
+@pytest.mark.costly
 def test_name_that_is_too_long_for_a_file_is_no_bug(place):
     done = splitbrain(place, "run", "quorum_store", "--schedule", "a" * 300)
     assert done.returncode == 254 and "is too long for a file" in done.stderr and "bug" not in done.stderr
 
 
+@pytest.mark.costly
 def test_demo_fails_cleanly_on_unwritable_store(place):
     done = splitbrain(place, "demo", "--quiet", "--store", "/proc/x")
     assert done.returncode == 254 and "/proc/x" in done.stderr and "Traceback" not in done.stderr
 
 
+@pytest.mark.costly
 @pytest.mark.skipif("docker" not in list_registered("clusters"), reason="there is no cluster docker")
 def test_no_docker_engine(place):
     done = splitbrain(place, "run", "quorum_store", "--cluster", "docker", DOCKER_HOST="unix:///nonexistent.sock")
@@ -169,6 +172,7 @@ def test_no_docker_engine(place):
     assert "unix:///nonexistent.sock" in done.stderr and "hint: " in done.stderr and "--cluster local" in done.stderr
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     "command",
     [
@@ -188,11 +192,13 @@ def test_help(place, command):
     assert done.returncode == 0 and "Usage: splitbrain" in done.stdout and done.stderr == ""
 
 
+@pytest.mark.costly
 def test_no_command_shows_help(place):
     done = splitbrain(place)
     assert done.returncode == 0 and "Usage: splitbrain" in done.stdout + done.stderr
 
 
+@pytest.mark.costly
 def test_unreadable_path_among_several_exits_254_with_json_for_each(place):
     import json
 

@@ -70,6 +70,7 @@ def test_cycle_is_explained_edge_by_edge(tmp_path, capsys):
     assert "so T1 would have to come before itself." in output and "Strongest not violated:" in output
 
 
+@pytest.mark.costly
 def test_dot_option_writes_cycles_only(tmp_path, capsys):
     skew, file = write_ops(tmp_path / "h.jsonl", WRITE_SKEW), tmp_path / "cycle.dot"
     assert main(["explain", skew, "--dot", str(file)]) == 1
@@ -140,6 +141,7 @@ def test_labels_show_argument_and_result_and_uncited_completions_are_loaded(tmp_
     assert sum(line.endswith("…") and "├" in line for line in output.splitlines()) == 1 and "#3 " in output
 
 
+@pytest.mark.costly
 def test_minimized_history_records_its_model(tmp_path, capsys):
     ops = [
         *((0, type_, "txn", [["w", "x", 1]]) for type_ in ("invoke", "ok")),
@@ -152,6 +154,7 @@ def test_minimized_history_records_its_model(tmp_path, capsys):
     assert main(["check", str(out)]) == 1
 
 
+@pytest.mark.costly
 def test_zero_patience_writes_the_best_history_so_far(tmp_path, capsys):
     out = tmp_path / "small.jsonl"
     command = ["explain", write_ops(tmp_path / "h.jsonl", STALE_READ), "--minimize", "--out", str(out), "--patience"]
@@ -171,6 +174,7 @@ def test_minimize_handles_a_keyed_read_that_returns_an_unkeyed_list(tmp_path, ca
     assert "still" in capsys.readouterr().out and main(["check", str(out)]) == 1
 
 
+@pytest.mark.costly
 def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
     folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     assert main(["explain", str(folder), "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
@@ -179,6 +183,7 @@ def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
     assert main(["check", str(tmp_path / "small.jsonl")]) == 1
 
 
+@pytest.mark.costly
 def test_minimize_writes_into_the_run_folder_by_default(tmp_path, monkeypatch):
     folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     notes = tmp_path / "notes.txt"
@@ -201,6 +206,7 @@ def test_minimize_of_a_read_only_run_asks_for_a_file(tmp_path, monkeypatch, caps
     assert main(["check", "minimal.jsonl"]) == 1
 
 
+@pytest.mark.costly
 def test_minimize_of_a_history_file_writes_into_the_current_folder(tmp_path, monkeypatch):
     folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     monkeypatch.chdir(tmp_path)
@@ -223,6 +229,7 @@ def test_an_earlier_read_determines_the_whole_list(tmp_path, capsys, first, expe
     assert expected in " ".join(capsys.readouterr().out.split())
 
 
+@pytest.mark.costly
 def test_the_anomaly_of_the_headline_is_explained_first(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.report.summary.summarize_sql", lambda example: ["see `splitbrain explain`"])
     updates = [[["r", "x", []], ["append", "x", element]] for element in (1, 2)]

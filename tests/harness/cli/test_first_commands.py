@@ -153,6 +153,7 @@ def test_a_run_folder_stays_one_even_with_a_compose_file():
     assert select_project({"target": "./db"}, {"target"}) == ({"target": "./db"}, {"target"})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", SHARED)
 def test_a_shared_option_has_the_same_declaration_and_effect_in_each_command(parse, name):
     values = {"compose": "shop", "file": "ci.yml", "env_file": "ci.env", "project_directory": "src"}
@@ -230,6 +231,7 @@ def test_a_time_may_have_units(parse, command):
     assert [parse(f"{command} --time-limit {time}").time_limit for time in ("1m30s", "90", "9e1")] == [90] * 3
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "lines", [("--help", "-h", "help"), ("run --help copy", "run -h copy", "help run copy"), ("spec --help", "spec -h", "help spec")]
 )

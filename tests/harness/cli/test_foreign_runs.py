@@ -157,6 +157,7 @@ def test_files_in_the_store_behind_links_or_installed_are_untrusted(user, name):
     assert (user("check", run)[0], user.executed()) == (254, None)
 
 
+@pytest.mark.costly
 def test_new_run_is_trusted_from_any_folder_and_after_a_move(user):
     mine = user.file("ext/mine.py", WORKLOAD)
     run = user.record(Plan("etcd", workload=f"{mine}:Mine", seed=2))
@@ -180,6 +181,7 @@ def test_a_copy_of_the_users_plan_does_not_make_other_code_trusted(user):
     assert (user("check", ".")[0], user.executed()) == (254, None)
 
 
+@pytest.mark.costly
 def test_without_a_writable_home_the_record_is_in_a_private_temporary_folder(user):
     (user.root / "tmp").mkdir()
     user.monkeypatch.setenv("XDG_STATE_HOME", os.devnull)
@@ -278,6 +280,7 @@ def test_urls_and_images_need_consent_even_in_the_users_store(user, plan, urls, 
     assert code == 254 and listed in output and "--allow-code" in output and not user.started
 
 
+@pytest.mark.costly
 def test_reading_a_foreign_run_by_url_looks_up_no_credentials(user, monkeypatch):
     read_urls = []
     monkeypatch.setattr(S3, "read_url", lambda url, options: read_urls.append(url))
@@ -312,6 +315,7 @@ def test_the_users_own_program_and_hosts_are_replayed_without_a_flag(user):
     assert user("run", hosts)[0] == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("link", [os.symlink, pytest.param(os.link, marks=pytest.mark.costly)])
 def test_nothing_is_written_through_a_link(user, link):
     run = write_run(user.project / "theirs")
@@ -351,6 +355,7 @@ def test_no_file_behind_a_link_and_no_foreign_page_is_served(user):
     assert "is a link" in get(run.parent, "/run/theirs").decode()
 
 
+@pytest.mark.costly
 def test_report_page_is_cached_only_for_the_users_own_run(user):
     theirs = write_run(user.project / "theirs")
     assert user("open", theirs)[0] == 0 and not (user.root / "state").exists()
@@ -360,6 +365,7 @@ def test_report_page_is_cached_only_for_the_users_own_run(user):
     assert run_cli_process(user.root, "open", mine)[0] == 0 and (mine / "report.html").stat().st_ino == written
 
 
+@pytest.mark.costly
 def test_read_only_folder_gets_a_fresh_page_in_a_temporary_file(user):
     run = write_run(user.project / "theirs")
     write_verdict(run)

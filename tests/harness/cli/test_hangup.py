@@ -44,6 +44,7 @@ def in_own_folder(tmp_path, monkeypatch):
     signal.signal(signal.SIGHUP, previous)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("first", ["hangup", "ctrl-c", "nohup"])
 def test_hangups_interrupt_at_most_once(first):
     prelude = "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN)" if first == "nohup" else ""
@@ -59,6 +60,7 @@ def test_hangups_interrupt_at_most_once(first):
         assert terminal.process.wait(30) == (10 if first == "nohup" else 11)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("command", ["heal", "search"])
 def test_a_closed_pipe_does_not_end_the_work(command, tmp_path):
     (tmp_path / "finish").touch()

@@ -27,6 +27,7 @@ def test_an_oversized_file_or_key_never_reaches_the_parser(tmp_path, monkeypatch
         load_toml(tmp_path / "big.toml")
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("pack", [bytes, gzip.compress], ids=["plain", "compressed"])
 def test_a_run_refuses_an_oversized_schedule_without_parsing_it(tmp_path, monkeypatch, pack):
     monkeypatch.delattr(tomllib, "loads")

@@ -33,6 +33,7 @@ def write_history(name="h.jsonl"):
     return name
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("name", FORMATS)
 def test_history_file_gets_the_page_in_a_temporary_file(name, work, capsys):
     code, out, err = run_cli(capsys, "open", write_history(name))
@@ -43,6 +44,7 @@ def test_history_file_gets_the_page_in_a_temporary_file(name, work, capsys):
     assert f"<code>splitbrain explain {name}</code>" in text and "splitbrain run" not in text and "plan.toml" not in text
 
 
+@pytest.mark.costly
 def test_options_reach_the_checker_and_the_suggested_commands(capsys):
     assert run_cli(capsys, "open", write_history(), "--as", "register", "--out", "a.html")[:2] == (0, "a.html\n")
     assert "<code>splitbrain explain h.jsonl --as register</code>" in Path("a.html").read_text()

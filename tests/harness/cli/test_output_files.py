@@ -33,6 +33,7 @@ def test_a_file_of_another_kind_is_never_replaced(command):
     assert main(command.split()) == 254 and output.read_text() == '{"name": "shop"}\n'
 
 
+@pytest.mark.costly_after(3)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_can_be_repeated(command):
     output = Path(command.split()[-1])

@@ -79,6 +79,7 @@ def run(request, release, project):
     return request.param
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("command", ["show", "check"])
 def test_verdict_as_text_and_as_json(run, command, capsys):
     code, out, err = run_cli(capsys, command, "latest")
@@ -93,6 +94,7 @@ def test_sweep_names_the_crash_as_the_cause(capsys):
     assert "\n  cause         power cut with a torn write after write of `log`" in run_cli(capsys, "show", SWEEP.folder)[1]
 
 
+@pytest.mark.costly_after(1)
 def test_explain(run, capsys):
     code, out, err = run_cli(capsys, "explain", "latest")
     assert (code, err) == (1, "") and run.headline in out and run.explanation in out
@@ -108,6 +110,7 @@ def test_junit_and_github(run, capsys, monkeypatch):
     assert run.headline in out.partition("::error title=Splitbrain::")[2] and run.headline in Path("summary.md").read_text()
 
 
+@pytest.mark.costly
 def test_open_list_and_serve(run, capsys):
     assert run_cli(capsys, "open") == (0, f"{run.folder / 'report.html'}\n", "")
     page = (run.folder / "report.html").read_text()
@@ -130,6 +133,7 @@ def test_python_and_pytest_show_the_verdict(run):
     assert report.sections == [(pytest_plugin.TITLE, str(judged))]
 
 
+@pytest.mark.costly_after(3)
 def test_repeat_counts_the_anomaly_of_the_first_finding(run, capsys, monkeypatch):
     repeated, started = CONFIRMING_RUN if run is SWEEP else run.folder, []
     store_plan(read_plan(repeated / "plan.toml", locate=False), repeated / "plan.toml")  # makes it the user's own

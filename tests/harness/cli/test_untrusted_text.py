@@ -34,6 +34,7 @@ def test_deeply_nested_plans_and_schedules_are_refused(tmp_path, capsys, deep):
         assert "is nested too deeply" in capsys.readouterr().err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("depth", [500, 100_000])
 @pytest.mark.parametrize("file", ["results.json", "events.jsonl", "checks.json"])
 def test_deeply_nested_json_in_a_run_counts_as_damaged(tmp_path, capsys, file, depth):

@@ -200,6 +200,7 @@ def test_none_starts_if_it_is_switched_off_or_not_requested(started, mode, is_re
     assert not started and capfd.readouterr() == ("", "")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("mode", "passed_on"), [("", "foreground"), ("auto", "foreground"), ("plain", "plain"), ("compile", "compile")])
 def test_the_commands_of_a_series_or_a_library_call_leave_no_compiler(mode, passed_on, monkeypatch):
     monkeypatch.setenv(policy.MODE_VARIABLE, mode)

@@ -4,6 +4,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
+import pytest
 
 from splitbrain.harness.compiled.kernels import Kernel
 
@@ -37,6 +38,7 @@ def find_last_square(count):
     return list_squares(count)[-1]
 
 
+@pytest.mark.costly
 def test_a_users_own_numba_code_runs_after_a_kernel_was_compiled(monkeypatch, tmp_path):
     import numba  # not during collection, since few tests need it
 

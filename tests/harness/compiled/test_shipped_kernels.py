@@ -42,11 +42,13 @@ def load_kernel(tmp_path, monkeypatch):
     return load
 
 
+@pytest.mark.costly
 def test_every_kernel_that_python_calls_has_a_signature():
     """If this fails, run the kernel's tests and then `python -m tools.kernel_signatures`."""
     assert sorted(prepare_kernels.read_signatures()) == sorted(list_called_kernels())
 
 
+@pytest.mark.costly
 def test_nothing_is_missing_after_prepare():
     command = [sys.executable, "-P", "-m", "splitbrain", "prepare", "--kernels"]
     subprocess.run(command, check=True, capture_output=True)  # `./dev setup` has done its work
@@ -61,6 +63,7 @@ def test_shipped_code_runs_without_compiling_on_any_python(load_kernel, monkeypa
     assert not load_kernel().read_cache()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("change", ["source", "constant", "machine", "damage", "symbol"])
 def test_shipped_code_that_does_not_fit_is_compiled_again(change, load_kernel, tmp_path, monkeypatch):
     (file,) = (tmp_path / "shipped").iterdir()

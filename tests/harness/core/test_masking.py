@@ -154,6 +154,7 @@ def test_the_log_of_the_harness_is_masked_as_it_is_written(tmp_path):
     assert (tmp_path / "harness.log").read_text().endswith("no route to db://a:***@h\n")
 
 
+@pytest.mark.costly
 def test_passwords_in_a_run_of_an_earlier_release_are_not_shown(tmp_path, capsys):
     url = "db://app:Olive-53@db"
     run = write_run(tmp_path / "store" / "old", f'target = "etcd"\nworkload = "register"\ntarget_options.user = "{url}"\n', error=url)

@@ -24,6 +24,7 @@ def list_move_names(plan):
     return {move.name for move in discover_moves(plan).moves}
 
 
+@pytest.mark.costly
 def test_moves_match_the_plans_random_faults():
     assert list_move_names(Plan("etcd", nemesis=["kill"])) == {"kill of one", "kill of the primary", "kill of all"}
     assert list_move_names(Plan("quorum_store", nemesis=["pause"])) == {
@@ -34,6 +35,7 @@ def test_moves_match_the_plans_random_faults():
     assert "power of one" in alone and not any("partition" in name or not name.endswith(" of one") for name in alone)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "plan",
     [

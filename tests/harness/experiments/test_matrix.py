@@ -226,6 +226,7 @@ def test_schedule_is_found_next_to_its_row_and_fingerprinted_by_content(tmp_path
     assert marks[0] == marks[1] != marks[2]
 
 
+@pytest.mark.costly_after(2)
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
@@ -241,6 +242,7 @@ def test_setup_error_is_reported_once_and_stores_no_result(monkeypatch, capsys, 
     assert says in told and told.count("hint:") == 1 and not list(tmp_path.glob("*.jsonl"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("more", "says"), [([], "the same command resumes"), (["--again"], "the same command without --again resumes")])
 def test_interrupted_matrix_prints_how_to_resume(monkeypatch, capsys, tmp_path, more, says):
     def interrupted(*_):

@@ -70,6 +70,7 @@ def random_history(rng):
     return make_history(*ops)
 
 
+@pytest.mark.costly
 def test_read_lag_agrees_with_the_staleness_checker_for_one_writer():
     stale = 0
     for seed in range(200):
@@ -182,6 +183,7 @@ def simulate_trial(rng, times, quorum, nodes, after):
     return any(saw for _, saw in sorted(answers)[: quorum.r])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("quorum", "nodes"), [((3, 1, 1), 3), ((3, 2, 1), 3), ((3, 1, 2), 3), ((3, 1, 2), 5), ((5, 2, 2), 5)])
 def test_the_prediction_agrees_with_trials_played_one_by_one(quorum, nodes):
     rng = Random(5)

@@ -175,6 +175,7 @@ def test_printed_command_repeats_the_shrunk_case(tmp_path, monkeypatch, capsys):
     assert again.time_limit < 5 and not again.nemesis and len(load_toml(Path(again.schedule))["line"]) == 1
 
 
+@pytest.mark.costly
 def test_a_run_that_outlived_its_search_is_kept_once(tmp_path, monkeypatch):
     folder = tmp_path / "search-quorum_store"
     FakeRuns(finds=True)(Plan("quorum_store", seed=7, store=str(folder / "runs")))

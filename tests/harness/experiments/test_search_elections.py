@@ -98,6 +98,7 @@ def test_nothing_is_learned_from_one_election_or_from_text_that_is_not_written_s
     assert learn_election_lines(logs, events) == []
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     "text",
     [
@@ -143,6 +144,7 @@ def test_an_episode_with_new_behaviour_or_a_rare_assertion_is_repeated(features,
     assert first["rich"] > 2 * first["poor"] > 0
 
 
+@pytest.mark.costly
 def test_the_default_has_more_faults_than_the_mix_but_none_that_is_unpromised(monkeypatch):
     faults = discover_moves(Plan("etcd", nemesis=["default"])).faults
     assert faults >= {"partition", "power", "dns", "restart", "stop", "rolling", "clients", "reorder", "duplicate"}
@@ -231,6 +233,7 @@ def test_different_crashes_are_kept_reported_and_shrunk_apart(tmp_path, monkeypa
     assert [shrinker.measure_baseline(case, 1).rate.shown for shrinker in shrinkers] == [1, 0]
 
 
+@pytest.mark.costly
 def test_a_search_plays_episodes_then_uses_their_log_lines_and_resumes(tmp_path, monkeypatch, capsys):
     runs = Runs(monkeypatch)
     assert search(tmp_path, 1, "etcd") == 0 and search(tmp_path, 11, "etcd") == 0
@@ -253,6 +256,7 @@ def test_an_option_of_one_workload_keeps_that_workload(words, tmp_path, monkeypa
     assert len({plan.workload for plan in runs.plans}) == 1 and {plan.time_limit for plan in runs.plans} == {7}
 
 
+@pytest.mark.costly
 def test_a_resumed_search_tells_its_runs_which_places_were_tried(tmp_path, monkeypatch):
     runs = Runs(monkeypatch)
 
@@ -267,6 +271,7 @@ def test_a_resumed_search_tells_its_runs_which_places_were_tried(tmp_path, monke
     assert [plan.tried_places for plan in runs.plans] == [{}, {"first": 2, "second": 0}]
 
 
+@pytest.mark.costly
 def test_an_anomaly_is_shrunk_and_replayed_with_its_own_workload(tmp_path, monkeypatch, capsys):
     runs = Runs(monkeypatch, lambda plan, schedule: plan.workload != "set")
     assert search(tmp_path, 500, "etcd", "--stop-on-anomaly") == 1
@@ -276,6 +281,7 @@ def test_an_anomaly_is_shrunk_and_replayed_with_its_own_workload(tmp_path, monke
     assert "episode" in Path(out.partition(" --schedule ")[2].split()[0]).read_text()
 
 
+@pytest.mark.costly
 def test_the_first_measured_failover_time_is_kept_for_later_runs_and_for_shrinking(tmp_path, monkeypatch):
     runs = Runs(monkeypatch, lambda plan, schedule: plan.workload != "set")
     runs.measured_failover_s = 0.7
@@ -293,6 +299,7 @@ def test_later_runs_are_as_long_as_the_measured_failover_time_requires(words, ex
     assert runs.plans[1].time_limit == expected_s
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("max_outage", "expected"), [("2T", None), ("2s", 0.7)])
 def test_a_measured_failover_time_does_not_change_a_limit_on_outages(max_outage, expected, tmp_path, monkeypatch):
     runs = Runs(monkeypatch)
@@ -302,6 +309,7 @@ def test_a_measured_failover_time_does_not_change_a_limit_on_outages(max_outage,
     assert runs.plans[1].max_outage == max_outage and runs.plans[1].target_options.get("T") == expected
 
 
+@pytest.mark.costly
 def test_refused_crash_points_and_workloads_are_named_once_and_left_out(tmp_path, monkeypatch, capsys):
     def decide(plan, schedule):
         return "tracing is forbidden" if "after log" in schedule else "no transactions here" if plan.workload == "list-append" else True
@@ -343,6 +351,7 @@ def list_active_faults(plan):
     return [line.fault for line in set_up(plan).schedule(NODES).lines if not line.is_left_out]
 
 
+@pytest.mark.costly
 def test_an_attached_search_spares_the_data_and_needs_no_crash_points(project, tmp_path, monkeypatch, capsys):
     faults = set()
     runs = Runs(monkeypatch, lambda plan, schedule: not faults.update(list_active_faults(plan)))
@@ -382,6 +391,7 @@ def test_options_that_do_not_fit_an_attached_search_are_refused(words, message, 
     assert search(tmp_path, 1, *words) == EXIT_USAGE and message in capsys.readouterr().err
 
 
+@pytest.mark.costly
 def test_a_search_resumes_although_the_target_has_new_default_options_for_its_workload(tmp_path, monkeypatch, capsys):
     Runs(monkeypatch)
     assert search(tmp_path, 1, "etcd", "--workload", "set") == 0

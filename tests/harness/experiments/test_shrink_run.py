@@ -108,11 +108,13 @@ def test_a_run_is_shrunk_and_its_result_repeats_it(tmp_path):
     assert (again.exit_code, json.loads(again.stdout)["broken"]) == (1, ["lost-write"])
 
 
+@pytest.mark.costly
 def test_shrinking_without_a_stored_run_is_refused(tmp_path):
     done = splitbrain("shrink", "--store", tmp_path)
     assert done.returncode == 254 and "no run 'latest'" in done.stderr
 
 
+@pytest.mark.costly
 def test_missing_store_is_created_and_an_unwritable_one_is_an_error(tmp_path):
     case = ShrinkCase(Plan("nosuch"), [])
     with pytest.raises(SetupError, match="unknown target 'nosuch'"):  # the attempt was started

@@ -72,6 +72,7 @@ def test_table_shows_rates_and_escapes_its_cells(rows):
     assert lines[2].replace("\\|", "").count("|") == lines[0].count("|") and "1 gave a false alarm" in lines[-1]
 
 
+@pytest.mark.costly
 def test_invalid_arguments_are_usage_errors(rows):
     for words, said in (
         (["nope"], "unknown finding 'nope'"),

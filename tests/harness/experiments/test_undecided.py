@@ -131,6 +131,7 @@ def test_shrink_without_a_verdict_exits_with_2_and_is_retried(invalid_run, monke
     assert shrink(invalid_run, "1h") == 1
 
 
+@pytest.mark.costly
 def test_shrink_whose_runs_lose_their_verdicts_midway_exits_with_2(invalid_run, monkeypatch, capsys):
     runs = Runs(monkeypatch, lambda number, _: False if number <= 3 else None)
     assert shrink(invalid_run, "1h") == 2
@@ -141,6 +142,7 @@ def test_shrink_whose_runs_lose_their_verdicts_midway_exits_with_2(invalid_run, 
     assert "resuming after 3 runs" in capsys.readouterr().out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("limit_s", [pytest.param(15, marks=pytest.mark.costly), 45, pytest.param(150, marks=pytest.mark.costly)])
 def test_shrink_keeps_to_its_time_and_resumes_to_the_same_result(invalid_run, monkeypatch, capsys, limit_s):
     runs = Runs(monkeypatch, lambda _, faults: "kill" not in faults)

@@ -91,6 +91,7 @@ def test_columns_match_general_reader(values, write, tmp_path, sample):
         assert columns.pairs is (values == "pairs")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("write", [as_ours, as_short, as_edn])
 def test_corrupted_byte_gives_no_columns_or_matches_general_reader(write, tmp_path):
     ops = [Op(0, 5, 0, "invoke", "put", [1, 2]), Op(1, 6, 0, "ok", "put", [1, 2]), Op(2, 7, 1, "invoke", "get", [1, None])]

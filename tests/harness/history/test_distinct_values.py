@@ -94,6 +94,7 @@ def assert_round_trip(values, originals):
     assert returned == written, originals
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("delimiter", ",;\t")
 def test_different_cells_are_different_values_or_rejected(read_values, delimiter):
     rejected = 0

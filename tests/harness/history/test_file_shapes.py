@@ -152,6 +152,7 @@ CELL_ATOMS = r"""'a'|'a"'|'\n'|None|True|NULL|nil|n/a|NaN|Infinity|a|a:b|2.00001
 CELL_ATOMS += JSON_ATOMS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("field", ["value", "error", "exception", "Key"])
 def test_any_edn_is_read_or_rejected_alike(field, tmp_path, sample):
     path, taken = tmp_path / "history", 0
@@ -217,6 +218,7 @@ def test_any_fressian_is_read_or_rejected_alike(tmp_path):
     assert taken > ROUNDS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("form", ["%s", '["k",%s]', '{"key":"k","value":%s}', '{"value":%s,"key":"k"}', '%s,"key":1', "w", "append", "key"])
 def test_values_are_equal_alike_however_they_are_spelled(form, tmp_path, monkeypatch, sample):
     path, verdicts = tmp_path / "history", []
@@ -358,6 +360,7 @@ def test_a_string_after_an_escape_is_still_told_from_its_keyword(tmp_path, monke
     assert check_both_ways(tmp_path / "h", monkeypatch)[0] is not True
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("old", "new", "route"),
     [

@@ -289,6 +289,7 @@ def random_edn_value(rng, depth=0):
     return brackets[0] + rng.choice([" ", ", ", " ,"]).join(items) + brackets[1]
 
 
+@pytest.mark.costly
 def test_edn_line_reader_matches_full_parser():
     taken = 0
     for seed in range(600):

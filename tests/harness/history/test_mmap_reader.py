@@ -67,6 +67,7 @@ def test_a_file_that_gets_shorter_while_it_is_read_is_refused(file, monkeypatch)
         read_history(file)
 
 
+@pytest.mark.costly
 def test_truncating_mapped_file_exits_with_clear_error(file):
     program = f"""
 import os, sys

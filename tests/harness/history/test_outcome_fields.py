@@ -43,6 +43,7 @@ def write_history(folder, name, count, usual, odd):
     return path
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("name", "count"), SIZES)
 @pytest.mark.parametrize(("field", "usual"), [("success", {"success": True}), ("result", {}), ("Applied", {})])
 def test_an_ok_that_did_not_succeed_is_reported(tmp_path, name, count, field, usual):
@@ -57,6 +58,7 @@ def test_a_read_whose_value_is_in_another_field_is_reported(tmp_path, name, coun
         read_history(write_history(tmp_path, name, count, {}, {"f": "read", "value": None, "result": 5}))
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("name", "count"), SIZES)
 def test_fields_that_agree_with_the_type_change_nothing_and_keep_the_arrays(tmp_path, name, count):
     history = read_history(write_history(tmp_path, name, count, {"success": True, "result": 7}, {"type": "fail", "success": False}))

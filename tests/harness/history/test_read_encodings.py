@@ -202,6 +202,7 @@ TRUNCATABLE_TEXTS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", TRUNCATABLE_TEXTS)
 def test_truncated_last_operation_is_dropped_with_note(tmp_path, name):
     text = TRUNCATABLE_TEXTS[name]

@@ -52,6 +52,7 @@ def test_truncation(name, at):
             assert history.notes
 
 
+@pytest.mark.costly
 @fuzz(
     400,
     name=st.sampled_from(sorted(TEXTS)),
@@ -128,6 +129,7 @@ def edn(value):
     return f":{value}" if isinstance(value, str) else str(value)
 
 
+@pytest.mark.costly
 @fuzz(300, OPS)
 def test_json_rewrite_matches_edn_parser(ops):
     lines = [
@@ -169,6 +171,7 @@ REGISTERS = b"".join(
 )
 
 
+@pytest.mark.costly
 @fuzz(
     400,
     header=st.booleans(),

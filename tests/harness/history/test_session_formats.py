@@ -242,6 +242,7 @@ def test_truncated_dbcop_error_names_position(tmp_path):
 # All
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("format", ["plume", "awdit"])
 def test_array_readers_match_general_readers(format):
     module, compiled = {"plume": (plume, read_plume), "awdit": (awdit, read_awdit)}[format]

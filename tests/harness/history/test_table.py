@@ -102,6 +102,7 @@ def assert_nodes_are(nodes, values):
     assert_nodes_are(nodes.member("a long name"), [value.get("a long name", ...) if isinstance(value, dict) else ... for value in values])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("dialect", ["ours", "another tool", "key field", "final", "seconds"])
 def test_table_matches_general_reader(dialect, monkeypatch, sample):
     for module in (pieces, nodes_module):

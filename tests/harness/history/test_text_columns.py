@@ -29,6 +29,7 @@ def read_general(data):
         return None
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("object_", HEADERS)
 def test_columns_match_general_reader(object_):
     taken = 0

@@ -15,6 +15,7 @@ def small_pieces(monkeypatch):
     monkeypatch.setattr(pieces, "count_cores", lambda: 4)
 
 
+@pytest.mark.costly
 def test_plume_pieces_match_general_reader(sample):
     rng = random.Random(1)
     for _ in range(sample(600, quick=120)):

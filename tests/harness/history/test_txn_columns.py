@@ -131,6 +131,7 @@ def has_same_ops(found, history):
     return found.ops(np.arange(count)) == list(history.ops) and count == len(history.ops)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("edn", [False, True], ids=["jsonl", "edn"])
 @pytest.mark.parametrize("registers", [False, True], ids=["lists", "registers"])
 def test_columns_match_general_reader(edn, registers, sample):

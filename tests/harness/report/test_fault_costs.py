@@ -44,6 +44,7 @@ def test_writes_that_never_resume_are_invalid(tmp_path):
     assert "writes (add) were still failing 10 s after the last fault was lifted" in str(verdict)
 
 
+@pytest.mark.costly
 def test_the_limit_applies_in_check_and_junit(tmp_path):
     done = run_check(store(tmp_path, (5, 11, REFUSE)), "--max-outage", "5s", "--json", "--junit", tmp_path / "junit.xml")
     results = json.loads(done.stdout)
@@ -73,6 +74,7 @@ def test_only_the_hint_for_a_limit_on_losses_offers_any(name):
     assert ("`any`" in str(refused.value)) == (name == "max_loss")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("troubles", "expected"),
     [
@@ -188,6 +190,7 @@ def test_a_long_name_of_a_fault_is_not_cut(tmp_path):
     assert name in "".join(lines) and max(map(len, lines)) <= MAX_TABLE_CHARS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("others", [[], ["duplicate", "unexpected", "stale-read", "dirty-read"]])
 def test_a_broken_invariant_is_quoted_beside_worse_findings(tmp_path, others):
     results = sb.check(store(tmp_path, (5, 6, LOSE))).results

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 import splitbrain as sb
 from splitbrain.harness.check.explanations.copies import describe_data_without_volume
 from splitbrain.harness.core.events.cluster import Nodes
@@ -51,6 +53,7 @@ def test_a_short_drill_keeps_all_its_rows(tmp_path):
         assert len(dict(make_report(results).list_brief_parts())["fault costs"].splitlines()) == 4
 
 
+@pytest.mark.costly
 def test_the_steps_of_a_fault_do_not_stretch_its_row_on_the_page(tmp_path):
     results = check(simulate_kills(5).add_load(lambda *_: None), tmp_path)
     results.availability[0].steps = ["the first step", "the second step"]

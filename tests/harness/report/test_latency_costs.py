@@ -112,6 +112,7 @@ def test_every_row_of_an_episode_names_it_and_the_verdict_says_what_it_does(tmp_
     assert "a deposed primary returns" in str(verdict) and "a deposed primary returns" in build_cost_table(verdict.results).steps[0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("primaries", "target", "has_remark"),
     [([], "primary-or-one", True), ([], "primary-or-one of others of lag", True), (["n2"], "primary-or-one", False), ([], "one", False)],
@@ -176,6 +177,7 @@ def test_spare_clients_see_the_end_of_an_outage_in_which_requests_hang(tmp_path,
     assert abs(outage.down_s - down_s) <= outage.precision_s < 0.5
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("fate", [12.0, HANG])
 def test_requests_that_wait_until_the_load_has_ended_count(tmp_path, fate):
     run = SimulatedRun().inject("delay", START, 28, nodes=["n1"])

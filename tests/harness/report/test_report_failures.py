@@ -132,6 +132,7 @@ def test_a_file_that_cannot_be_written_leaves_the_others(run, capsys, monkeypatc
     assert {"results.json", "report.md", "clocks.svg"} - {path.name for path in run.iterdir()} == {full}
 
 
+@pytest.mark.costly
 def test_on_a_full_disk_every_command_still_gives_the_verdict(run, capsys, monkeypatch):
     fill_disk(monkeypatch, "results.json", "report.html", "junit.xml")
     for arguments in (["show", run], ["check", run, "--junit", run.parent / "junit.xml"]):

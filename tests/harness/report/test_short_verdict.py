@@ -38,6 +38,7 @@ def test_headline_is_followed_by_the_costs_and_nothing_repeats_its_fault(tmp_pat
     assert not get_verdict_line(out, "likely cause") and "kill" not in get_verdict_line(out, "next step")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("doubt", ["unread node", "differing replica", "part of the losses", "much later", "no fault"])
 def test_headline_blames_no_fault_without_evidence(tmp_path, doubt):
     results = check_path(write_failover(tmp_path / "run"), CheckRequest())

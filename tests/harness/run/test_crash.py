@@ -120,6 +120,7 @@ def test_run_process_exits_when_the_command_is_killed(tmp_path):
     assert wait_until_false(lambda: find_marked_pids(mark), 20)
 
 
+@pytest.mark.costly
 def test_a_closed_pipe_does_not_change_the_exit_code(tmp_path):
     (tmp_path / "h.jsonl").write_text('{"process":0,"type":"invoke","f":"read"}\n{"process":0,"type":"ok","f":"read","value":5}\n')
     reading, writing = os.pipe()

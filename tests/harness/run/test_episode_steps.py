@@ -61,6 +61,7 @@ def play(folder, episode, time_limit):
     return virtual_time.run(work)
 
 
+@pytest.mark.costly
 def test_a_follower_returns_after_the_snapshot_and_then_the_others_are_cut_off(tmp_path, cuts):
     away, *_ = play(tmp_path, "snapshot-and-lead", 13)
     assert SNAPSHOT_AT_S + 0.9 <= away.end / S <= SNAPSHOT_AT_S + 1.5
@@ -74,6 +75,7 @@ def test_the_primary_can_still_send_before_it_is_isolated(tmp_path, cuts):
     assert deaf.start < isolated.start <= deaf.end
 
 
+@pytest.mark.costly
 def test_a_follower_is_isolated_twice_for_longer_than_a_failover(tmp_path, cuts):
     first, second, *_ = play(tmp_path, "disruptive-follower", 8)
     assert all(cut in (list_links("n2"), list_links("n3")) for cut in cuts)

@@ -36,6 +36,7 @@ def test_delay_with_jitter_stays_within_its_bounds_and_keeps_the_order():
     assert line.counts["delayed"] == 2000
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("correlation", [0.0, 0.75])
 def test_loss_has_its_mean_whatever_the_correlation_and_comes_in_bursts_with_it(correlation):
     line, delivered = deliveries(Quality(loss=0.2, correlation=correlation), count=40_000)

@@ -120,6 +120,7 @@ async def test_answers_through_a_masquerading_service_are_named(seen_as, is_hidd
     assert await fleet._explain_masqueraded_answers([("n1", "n2")], places) == ""
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("script", "run", "says"),
     [

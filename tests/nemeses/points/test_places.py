@@ -105,6 +105,7 @@ def test_the_default_waits_for_rare_calls_and_does_not_trace_writes(nodes):
     assert "point:rename" in setup.effects and "point:write" not in setup.effects
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "changes",
     [
@@ -148,6 +149,7 @@ def test_shrinking_begins_with_the_places_that_the_run_hit(tmp_path):
     assert [line.when[0].text for line in lines if line.point] == ["after unlink ./log", "after create ./x on cut since cut heals"]
 
 
+@pytest.mark.costly
 def test_a_search_has_runs_for_places_and_remembers_those_with_a_verdict(tmp_path):
     corpus = Corpus(tmp_path / "runs.jsonl")
     for valid in (True, False, "unknown"):
@@ -157,6 +159,7 @@ def test_a_search_has_runs_for_places_and_remembers_those_with_a_verdict(tmp_pat
     assert chooser.choose(TURNS.index(AT_PLACES) + 1).made.episodes == ["rare-places"]
 
 
+@pytest.mark.costly
 def test_a_search_stops_looking_for_places_if_a_run_for_them_saw_none(tmp_path):
     corpus = Corpus(tmp_path / "runs.jsonl")
     corpus.add(SearchRun(1, 0, AT_PLACES, [], 0, [], 0, 0.0, True))

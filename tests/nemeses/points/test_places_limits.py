@@ -24,6 +24,7 @@ def is_traced(setup, **changes):
     return POINT_EFFECT in setup._replace(plan=replace(setup.plan, **changes)).schedule(NODES[:3], hazards=Hazards()).effects
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("changes", [{"max_latency": "100ms"}, {"set_up": "./configure.sh"}, {"nemesis": ["default", "pause"]}])
 def test_a_copy_is_not_traced_if_that_could_change_its_verdict(changes):
     setup = set_up(Plan("etcd", nemesis=["default"], round_limit=300.0, time_limit=300.0))

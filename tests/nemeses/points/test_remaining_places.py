@@ -21,6 +21,7 @@ class ScriptedTriggers:
         self.tries.on_held_node[next(self._hits, "a")] += 1
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("hits", "round_limit_s", "plays"),
     [
@@ -37,6 +38,7 @@ def test_the_episode_is_repeated(tmp_path, hits, round_limit_s, plays):
     assert len(events) == plays
 
 
+@pytest.mark.costly
 def test_a_violation_ends_the_repeats(tmp_path):
     made = driver(tmp_path, '[[episode]]\nschedule = "rare-places-alone"\n', round_limit_s=300.0)
     make_player, players = made.make_player, []

@@ -32,6 +32,7 @@ def schedule(target, *named, nodes=NODES, **changes):
     return setup.schedule(nodes, hazards=Hazards())
 
 
+@pytest.mark.costly
 def test_hooks_are_played_on_created_nodes_and_elsewhere_only_if_named():
     assert HOOKS.issubset(schedule("etcd").asked)
     attached = schedule("etcd", compose="shop")
@@ -44,6 +45,7 @@ def test_a_target_without_hooks_is_not_told_of_their_episodes():
     assert HOOKS.isdisjoint(made.asked) and not made.left_out_episodes
 
 
+@pytest.mark.costly
 def test_an_episode_whose_fault_is_not_installed_is_named_as_left_out(monkeypatch):
     faults = {name: fault for name, fault in schedule("etcd").faults.items() if name != "maintenance"}
     monkeypatch.setattr(schedule_driver, "load_faults", lambda _: faults)
@@ -71,6 +73,7 @@ def test_a_power_cut_falls_back_to_a_kill_and_then_to_nothing(tmp_path, allowed,
     assert made.episodes and sum(line.fault == "kill" and not line.is_left_out for line in made.lines) == kills
 
 
+@pytest.mark.costly
 def test_each_named_fault_begins_once_while_nodes_run():
     for seed in range(100):
         made = make_driver(nemesis=["partition", "kill", "pause"], failover_s=10.0, time_limit_s=20.0, nodes=NODES, seed=seed)
@@ -79,6 +82,7 @@ def test_each_named_fault_begins_once_while_nodes_run():
         assert {"partition", "pause"} <= tested, seed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "episode",
     [
@@ -95,6 +99,7 @@ def test_an_episode_that_only_a_search_chooses_can_still_be_named(episode):
     assert named.schedule(named.nodes).lines
 
 
+@pytest.mark.costly
 def test_a_search_has_the_hooks_and_streams(tmp_path):
     moves = discover_moves(Plan(target="etcd", nemesis=["default"]))
     streams = driver(tmp_path, compose_streams(moves.faults, 1.0, Random(1)).format_toml())

@@ -50,6 +50,7 @@ def test_a_system_without_elections_gets_no_opening_partition():
     assert len({random_schedule("quorum_store", 3, seed, "partition").lines[0].lasts for seed in SEEDS}) > 10
 
 
+@pytest.mark.costly
 def test_the_default_mix_cuts_off_the_clients_of_a_single_node(sample):
     lines = [line for seed in SEEDS[: sample(len(SEEDS), quick=6)] for line in random_schedule("etcd", 1, seed, "default").lines]
     kinds = {line.fault for line in lines}

@@ -43,6 +43,7 @@ def test_an_episode_ends_soon_after_the_failover_and_the_next_follows(tmp_path):
     assert summary["played"][:3] == ["isolate-primary", "pause-primary", "isolate-primary"] and not summary["unplayed"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("delayed", ["demotion_s", "sick_s"])
 @pytest.mark.parametrize(("takes_s", "least_s", "most_s"), [(9.0, 9.0, 12.5), (100.0, 20.0, 23.1)])
 def test_the_next_episode_waits_for_the_demotion_and_for_writes_but_not_for_ever(tmp_path, delayed, takes_s, least_s, most_s):
@@ -101,6 +102,7 @@ def test_the_first_episode_waits_for_writes_but_only_for_a_fifth_of_the_time(tmp
     assert faults[0][0] == pytest.approx(opening_s, abs=0.05)
 
 
+@pytest.mark.costly
 def test_the_calm_grows_if_too_few_writes_succeed(tmp_path):
     def measure_calm(failover_s):
         made = driver(tmp_path, ISOLATE, failover_s=2.0, time_limit_s=17.0)
@@ -111,6 +113,7 @@ def test_the_calm_grows_if_too_few_writes_succeed(tmp_path):
     assert 1.9 < measure_calm(100.0) < 2.2  # 12 s without writes need 3 s with them, of which the opening had one
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("failover_s", [0.3, 2.5, 10.0])
 def test_an_unstated_failover_time_is_measured_and_used(tmp_path, failover_s):
     made = driver(tmp_path, ISOLATE + PAUSE, failover_s=1.0, time_limit_s=10.0 if failover_s < 5 else 30.0)
@@ -124,6 +127,7 @@ def test_a_stated_failover_time_is_kept(tmp_path):
     assert {event["T"] for event in events} == {1.0} and len(events) > 1 and "measured_failover_s" not in summary
 
 
+@pytest.mark.costly
 def test_the_verdict_names_the_episodes_that_did_not_fit_and_its_time_limit_covers_them(tmp_path):
     made = default(failover_s=0.4, time_limit_s=5.0)
     _, _, short = play(tmp_path, made, ModelSystem(0.4))
@@ -154,6 +158,7 @@ def test_lines_run_beside_the_episodes(tmp_path):
     assert [(round(at_s), f, episode) for at_s, f, episode in faults[:2]] == [(1, "partition", "isolate-primary"), (2, "delay", None)]
 
 
+@pytest.mark.costly
 def test_seeds_change_the_order_within_a_group_only(tmp_path):
     orders = {
         tuple(play(tmp_path, default(failover_s=0.2, time_limit_s=7.0, seed=seed), ModelSystem(0.2))[2]["played"][:2]) for seed in range(6)
@@ -171,6 +176,7 @@ def test_if_no_episode_can_be_played_the_default_is_the_mix():
     assert not made.episodes and made.asked == ["clock"]
 
 
+@pytest.mark.costly
 def test_a_slow_system_reaches_the_restarts_early(tmp_path):
     _, events, _ = play(tmp_path, default(failover_s=8.0, time_limit_s=110.0), ModelSystem(8.0))
     assert "repeated-restarts" in [event["name"] for event in events[:5]]
@@ -198,6 +204,7 @@ def test_episodes_are_named_even_if_all_are_left_out(tmp_path):
     assert not faults and describe_episodes(summary) == "0 of 1 were played; left out: isolate-primary (needs partition)"
 
 
+@pytest.mark.costly
 def test_only_allowed_faults_are_injected(tmp_path):
     made = default(allowed=["partition", "pause"], failover_s=0.2, time_limit_s=20.0)
     faults, _, summary = play(tmp_path, made, ModelSystem(0.2))
@@ -254,6 +261,7 @@ async def test_a_random_selector_avoids_stopped_nodes_if_enough_others_run():
         assert len(await resolve_selector("majority", view)) == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("failover_s", "cuts"), [(1.0, 3), (10.0, 1)])
 def test_held_syncs_are_repeated_only_where_that_takes_little_time(tmp_path, failover_s, cuts):
     schedule = '[[episode]]\nschedule = "unfinished-syncs"\n'

@@ -130,6 +130,7 @@ def test_selector_defaults_to_one_unless_shape_or_pairs_choose_nodes(tmp_path):
     assert target('fault = "partition"\nshape = "halves"') == target('fault = "delay"\npairs = [["n1", "n2"]]') == ""
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("limit_s", [12.0, 30.0, 60.0])
 def test_generated_schedule_has_each_fault_twice_and_starts_within_three_seconds(tmp_path, limit_s):
     kinds = ["partition", "kill", "pause", "clock", "restart"]

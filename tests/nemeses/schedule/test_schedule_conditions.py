@@ -310,6 +310,7 @@ def default_mix(seed=7, impossible=(), limit_s=120.0, failover_s=1.0):
 EFFECTS = sorted({find("faults", name).effect for name in list_registered("faults")})
 
 
+@pytest.mark.costly
 def test_the_default_mix_is_quiet_then_single_then_overlaps_at_moments_of_change():
     kinds, seconds, episodes = set(), 0, 0
     for seed in range(40):

@@ -118,5 +118,6 @@ def test_only_the_zookeeper_that_it_uses_is_part_of_kafka(properties, systems):
     assert set(detect_instances(Kafka, containers)) == systems["kafka"]
 
 
+@pytest.mark.costly
 def test_detection_does_not_load_the_client_library():
     subprocess.run([sys.executable, "-P", "-c", "import sys, splitbrain.targets.kafka; assert 'kafka' not in sys.modules"], check=True)

@@ -130,6 +130,7 @@ def test_rate_zero_is_a_run_without_requests(setup_of, capsys):
     assert "--rate 0 sends no requests" in capsys.readouterr().err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("interval", [3, 10])
 def test_partitions_last_as_long_as_the_interval_on_average(setup_of, interval):
     found = get_partitions(setup_of(f"-w g-set --nemesis partition --nemesis-interval {interval} --time-limit 3000 --seed 5"))
@@ -139,6 +140,7 @@ def test_partitions_last_as_long_as_the_interval_on_average(setup_of, interval):
     assert mean(lengths) == pytest.approx(interval, rel=0.1) and mean(pauses) == pytest.approx(interval, rel=0.2)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("nodes", [2, 3, 5])
 def test_every_seed_has_a_long_partition(setup_of, nodes):
     for seed in range(1, 15):

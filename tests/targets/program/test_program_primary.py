@@ -21,6 +21,7 @@ def make_plan(program, schedule=""):
     return Plan("program", "docker", workload="set", compose="p", schedule=schedule, target_options={"client": program, "port": 7})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "line",
     [
@@ -65,6 +66,7 @@ async def test_a_program_names_the_primary_and_the_ready_nodes(tmp_path):
     assert len(kept) == 2
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("primary", "ready", "is_wrong"), [("False", "True", False), ("'false'", "False", True)])
 async def test_client_check_covers_them(tmp_path, primary, ready, is_wrong):
     results = check_contract(write_program(tmp_path, STATUS % (primary, ready)), "127.0.0.1:7")

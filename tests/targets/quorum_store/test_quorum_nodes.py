@@ -158,6 +158,7 @@ async def test_hint_is_delivered_and_then_deleted(tmp_path):
     handing.cancel()
 
 
+@pytest.mark.costly
 async def test_tombstone_grace_starts_at_the_last_delete(tmp_path):
     node, grace = make_lossy_cluster(tmp_path, SEED, loss=0.0, grace=0.3)["n1"], 0.3
     forgetting = asyncio.ensure_future(node.repeat_round("tombstones"))

@@ -89,6 +89,7 @@ def test_the_steps_end_if_a_promoted_server_would_start_as_a_replica(role, calls
     assert succeeds(RedisWriter().list_checks(LAUNCH, 1), server, arguments, **variables) is passes
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("calls", "running", "passes"),
     [
@@ -175,6 +176,7 @@ def test_no_override_is_written_if_the_name_of_the_snapshot_was_masked(start):
     assert not Path("masked/fix.yaml").exists()
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonlydir/own.manifest", 100)])
 def test_a_snapshot_never_replaces_a_file_that_may_have_later_writes(start, file, time):
     write_file(file, "later", time)

@@ -74,6 +74,7 @@ def expire(when, prefix=""):
     return {"GET lifecycle": f"<L><Rule>{rule}</Rule></L>"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("answers", "unsafe"),
     [
@@ -112,6 +113,7 @@ def test_only_a_configuration_that_keeps_or_passes_on_objects_is_refused(answers
     assert all(kind.startswith("GET") for kind, _ in requests)
 
 
+@pytest.mark.costly_after(2)
 @pytest.mark.parametrize(
     ("when", "target", "size_filter", "size_default", "is_refused"),
     [

@@ -41,6 +41,7 @@ LISTS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("render", LISTS)
 async def test_a_list_is_read_to_its_end(api, tmp_path, render):
     api.render = render
@@ -74,6 +75,7 @@ async def test_nothing_is_removed_if_cleanup_names_another_collection(api, tmp_p
     assert "DELETE" not in {request.method for request in api.store.requests}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("answer", [(405, '{"detail": "no"}', {}), (200, "<html>", {})], ids=["refused", "front-page"])
 async def test_cleanup_needs_no_route_that_shows_an_item(api, tmp_path, answer):
     api.store.override = lambda request: request.method == "GET" and request.path != "/notes" and answer

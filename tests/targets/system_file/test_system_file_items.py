@@ -131,6 +131,7 @@ async def test_lost_and_doubled_writes_are_found_and_only_own_items_removed(note
     assert notes.titles.keys() == {*OTHERS, reused}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("read", [API["read"], None], ids=["read", "only-list"])
 @pytest.mark.parametrize("cut", [slice(8), slice(-8, None)], ids=["oldest", "newest"])
 async def test_a_capped_list_loses_nothing(notes, tmp_path, cut, read):
@@ -180,6 +181,7 @@ async def test_without_a_list_a_reused_id_is_a_loss_and_doubles_are_not_counted(
     assert "list" in notes.target.explain_unseen_doubles("write-once")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("refusal", [(401, "", {}), (403, "", {}), (302, "", {"Location": "/login?next=/"})])
 async def test_an_ended_session_is_renewed_without_repeating_the_write(notes, tmp_path, refusal):
     await notes.start(tmp_path, read=None, write=API["write"].replace("201", "[201, 302]"))
@@ -235,6 +237,7 @@ async def test_a_write_fails_while_the_login_does(notes, tmp_path):
             await notes.client.write("a", 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("without", ["read", "list"])
 async def test_heal_removes_the_items_of_a_killed_run(notes, tmp_path, without):
     await notes.start(tmp_path, **{without: None})

@@ -87,6 +87,7 @@ def render_pages(tied=(), link="/notes"):
     return render
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("tied", [range(108, 999, 11), [108]], ids=["often", "once"])
 async def test_pages_that_always_skip_the_same_items_lose_nothing(api, tied):
     api.render = render_pages(tied)
@@ -95,6 +96,7 @@ async def test_pages_that_always_skip_the_same_items_lose_nothing(api, tied):
     assert set(await api.read_all()) == {1, "unknown"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("link", ["/notes", "notes", "./notes", "v1/notes"])
 async def test_sound_pages_show_a_loss_however_they_are_linked(api, link):
     api.render = render_pages(link=link)
@@ -127,6 +129,7 @@ async def test_list_that_fills_up_to_its_cap_is_incomplete(api):
     assert api.target.explain_incomplete_reads()
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("without", ["read", "list", "ready"])
 @pytest.mark.parametrize("status", [201, 202])
 async def test_heal_removes_what_arrives_after_the_cleanup(api, without, status):
@@ -181,6 +184,7 @@ async def test_list_contradicts_reads_from_a_cache(api, kind):
     assert await api.target.find_unlisted([api.client.access], 0) == api.keys[:3]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", ["capped", "ignores-filter", "lagging"])
 async def test_flawed_or_lagging_list_contradicts_nothing(api, kind):
     api.render = lambda notes, query: notes[:8]
@@ -232,6 +236,7 @@ async def test_mistake_in_a_saved_value_is_named(api, changed, says):
     assert [request.path for request in api.store.requests].count("/rooms") <= 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("answer", [(409, "", {}), (400, '{"errcode": "M_USER_IN_USE"}', {}), (422, "user already exists", {})])
 async def test_shared_setup_may_have_been_done_by_an_earlier_run(api, answer):
     api.store.override = lambda request: request.path.startswith("/users") and answer

@@ -37,6 +37,7 @@ def probes(request, monkeypatch):
     monkeypatch.setattr(probing, "CHEAP_S", 10 if request.param == "cheap" else -1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("table", "column"), NAMES)
 @pytest.mark.parametrize("fetched", ["column", "row"])
 @pytest.mark.parametrize("is_atomic", [False, True])
@@ -55,6 +56,7 @@ def test_a_lost_update_does_not_depend_on_names(monkeypatch, table, column, fetc
     assert results.valid is is_atomic
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("table", ["loans", "loan_history", "t1", "session"])
 def test_a_request_is_tested_whatever_its_table_is_called(monkeypatch, table):
     async def lend(app, body):
@@ -68,6 +70,7 @@ def test_a_request_is_tested_whatever_its_table_is_called(monkeypatch, table):
     assert "decided by    the rule too-much (queried)" in make_report(results).format(in_full=True)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["tries", "intentos"])
 def test_a_diagnostic_that_nothing_reads_is_a_warning_whatever_it_is_called(monkeypatch, probes, column):
     async def fill(app, body):
@@ -94,6 +97,7 @@ def test_a_lost_update_of_a_date_is_found(monkeypatch):
     assert anomaly.witness["values"] == "meters.paid_until: moved by +3600 s, but moved by +7200 s in turn"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["bay_id REFERENCES bays", "bay_id", "c1"])
 def test_one_resource_that_is_given_to_two_requests_is_found(monkeypatch, column):
     name = column.split()[0]
@@ -159,6 +163,7 @@ def build_closing(shows):
     return SqlApplication(schema + "CREATE TABLE audit_log (id INTEGER PRIMARY KEY, text)", close=close, get=show)
 
 
+@pytest.mark.costly
 def test_a_name_lowers_what_nothing_reads_and_one_line_overrules_it(monkeypatch, tmp_path):
     app = build_closing("")
     results = app.test(monkeypatch, "close")
@@ -183,6 +188,7 @@ def test_what_a_probe_shows_counts_whatever_it_is_called(monkeypatch, probes, sh
     assert check_trials(app.live_log, "run").counts == results.counts
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lifetime_s", "valid"), [(3600, False), (5, True)])
 def test_a_stale_cache_is_found_unless_it_expires_in_time(monkeypatch, probes, lifetime_s, valid):
     async def raise_price(app, body):
@@ -274,6 +280,7 @@ def test_a_version_that_a_retry_has_raised_is_no_double_effect(monkeypatch):
     assert results.valid is True and [each["grounds"] for each in list_warnings(results)] == [["version"]]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_displayed", [False, True])
 def test_a_refusal_may_count_as_an_attempt(monkeypatch, is_displayed):
     async def claim(app, body):
@@ -305,6 +312,7 @@ def test_the_reference_lists_the_grounds_and_rules_in_their_order():
     assert listed == [*(ground.name for ground in GROUNDS), *(rule.name for rule in RULES), SEEN]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("table", ["t1", "attempts"])
 @pytest.mark.parametrize("is_atomic", [False, True])
 def test_a_lost_first_count_does_not_depend_on_names(monkeypatch, table, is_atomic):
@@ -329,6 +337,7 @@ def test_a_request_that_only_writes_a_log_leaves_the_verdict_valid_and_is_named_
     assert results.valid is True and any("guess" in note and "audit_log" in note for note in results.notes)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("slow_trials", range(1, 6))
 def test_a_timer_that_fires_in_every_second_trial_is_no_finding(monkeypatch, slow_trials):
     refreshed = set()
@@ -360,6 +369,7 @@ def test_a_refusal_that_counts_an_attempt_does_not_pass_as_not_sent(monkeypatch,
     assert app.test(monkeypatch, "verify wrong", "verify right", scope="races").valid is is_atomic
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("lines", [["buy"], ["buy", "get"]])
 @pytest.mark.parametrize("counts_again", [True, False])
 def test_a_retry_that_skips_an_id_and_stores_its_tries_is_no_race(monkeypatch, lines, counts_again):

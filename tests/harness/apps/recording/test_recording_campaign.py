@@ -110,6 +110,7 @@ def test_a_server_error_with_the_right_data_is_a_warning(monkeypatch):
     assert results.valid is True and list_warnings(results) == ["server-error: answers in POST /register"]
 
 
+@pytest.mark.costly
 def test_a_pair_on_one_row_shows_that_an_edit_undoes_a_password_change(monkeypatch):
     app = RecordedApplication(rename=rename, password=change_password)
     results = app.test(monkeypatch, "rename anne", "password new secret")
@@ -120,6 +121,7 @@ def test_a_pair_on_one_row_shows_that_an_edit_undoes_a_password_change(monkeypat
     assert len(again.log.scenarios) == 1
 
 
+@pytest.mark.costly
 def test_findings_with_one_cause_are_merged(monkeypatch):
     results = RecordedApplication(rename=rename, password=change_password, pay=pay).test(monkeypatch, "rename anne", "password new", "pay")
     [witness] = [each.witness for each in results.anomalies]
@@ -160,6 +162,7 @@ def test_different_bugs_in_one_table_and_route_are_named_reported_and_accepted_a
     assert run(accept={names[2][0]: "known"}) == names[:2]
 
 
+@pytest.mark.costly
 def test_a_stale_copy_of_a_wide_row_is_one_finding_with_a_short_name(monkeypatch):
     async def fill(app, body):
         await app.query("UPDATE accounts", lambda: app.account.update(dict.fromkeys(columns, body), balance=app.account["balance"] + bonus))
@@ -184,6 +187,7 @@ def test_a_stale_copy_of_a_wide_row_is_one_finding_with_a_short_name(monkeypatch
     ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("charges_again", [True, False])
 def test_a_job_that_fails_in_a_race_is_watched_until_its_retry(monkeypatch, charges_again):
     async def work(app, job, fails):
@@ -206,6 +210,7 @@ def test_a_job_that_fails_in_a_race_is_watched_until_its_retry(monkeypatch, char
     assert RecordedApplication(order=order).test(monkeypatch, "order", only="race: jobs in POST /order").valid is not charges_again
 
 
+@pytest.mark.costly
 def test_a_difference_among_many_values_is_not_cut_off(monkeypatch):
     async def renumber(app, body):
         position = await app.query("SELECT lines", lambda: count_rows(app, "lines"))
@@ -218,6 +223,7 @@ def test_a_difference_among_many_values_is_not_cut_off(monkeypatch):
     assert "11" in in_turn
 
 
+@pytest.mark.costly
 def test_requests_with_late_work_and_writes_that_change_nothing_come_last(monkeypatch):
     async def authenticate_and_pay(app, body):
         await app.query("UPDATE tokens")
@@ -239,6 +245,7 @@ def test_a_row_that_a_race_leaves_out_is_no_lost_update(monkeypatch):
     assert anomaly.witness["names"] == ["race: tickets (fewer rows) in POST /book"] and "lost an update" not in anomaly.message
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", [50, 55, 87])  # with these, one repeat differs as its trial did
 def test_a_value_that_the_application_draws_is_no_bug(monkeypatch, seed):
     rng = random.Random(seed)
@@ -250,6 +257,7 @@ def test_a_value_that_the_application_draws_is_no_bug(monkeypatch, seed):
     assert RecordedApplication(order=order).test(monkeypatch, "order").valid is not False
 
 
+@pytest.mark.costly
 def test_a_refused_request_races_the_one_that_took_the_last_item(monkeypatch):
     async def buy(app, buyer):
         if await app.query("SELECT orders", lambda: count_rows(app, "orders")):
@@ -265,6 +273,7 @@ def test_a_refused_request_races_the_one_that_took_the_last_item(monkeypatch):
     ]
 
 
+@pytest.mark.costly
 def test_a_request_that_takes_the_last_item_is_raced_although_an_equal_one_was(monkeypatch):
     async def take(app, body):
         if await app.query("SELECT accounts", lambda: app.account["balance"]) < 4:
@@ -278,6 +287,7 @@ def test_a_request_that_takes_the_last_item_is_raced_although_an_equal_one_was(m
     ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("reopens", "valid"), [(True, False), (False, True)])
 def test_the_loser_of_a_race_must_not_undo_the_winners_effect(monkeypatch, reopens, valid):
     async def close(app, body):
@@ -306,6 +316,7 @@ def test_a_value_that_is_made_from_a_skipped_id_is_no_bug(monkeypatch):
     assert results.valid is True and list_warnings(results) == ["other-data: invoices in POST /issue"]
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("retry_s", "valid"), [(0, False), (4, True), (15, "unknown")])
 def test_late_work_is_waited_for(monkeypatch, retry_s, valid):
     results = RecordedApplication(order=ship_late(retry_s)).test(monkeypatch, "order")
@@ -314,6 +325,7 @@ def test_late_work_is_waited_for(monkeypatch, retry_s, valid):
     assert ("came later" in results.reason) == (valid == "unknown")
 
 
+@pytest.mark.costly
 def test_a_write_that_a_worker_repeats_after_a_pause_is_found(monkeypatch):
     async def ship(app):
         while True:
@@ -351,6 +363,7 @@ def test_a_lost_update_in_a_slow_worker_is_found_or_a_note_says_why_not(monkeypa
     assert any(note.startswith(f"races at worker -> db: {verb} accounts may be missed") for note in results.notes) == (verb == "SET")
 
 
+@pytest.mark.costly
 def test_a_refused_request_that_succeeds_in_a_pair_is_given_time_for_its_late_work(monkeypatch):
     async def buy(app, buyer):
         if not await app.query("INSERT orders", lambda: not count_rows(app, "orders") and app.db.add("orders", total=1)):
@@ -374,6 +387,7 @@ def expire_after(count):
     return handle
 
 
+@pytest.mark.costly
 def test_a_replay_that_differs_is_not_tested_and_junit_has_a_case_for_each_route(monkeypatch, tmp_path):
     app = RecordedApplication(once=expire_after(1), register=register(False), password=change_password)
     results = app.test(monkeypatch, "once", "register ann", "password new")
@@ -434,6 +448,7 @@ def test_a_stored_run_cannot_suggest_a_command_of_its_own():
         assert not sanitize_command(f"splitbrain run {other}")
 
 
+@pytest.mark.costly
 def test_verdicts_are_brief(monkeypatch):
     buggy = RecordedApplication(pay=pay_carelessly, register=register(False), once=expire_after(1))
     brief, _ = assert_brief(buggy.test(monkeypatch, "once", "register ann", "pay"))

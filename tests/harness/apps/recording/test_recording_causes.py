@@ -16,6 +16,7 @@ def find_witness(monkeypatch, *lines, **handlers):
     return results.anomalies[0].witness, results, app
 
 
+@pytest.mark.costly
 def test_the_stale_check_is_named_and_not_a_later_or_a_locked_read(monkeypatch):
     async def create(app, body):
         await app.query("SELECT teams", lambda: count_rows(app, "teams", name="another"))
@@ -65,6 +66,7 @@ def test_no_read_is_named_if_none_was_stale(monkeypatch):
     assert "SELECT" not in witness["cause"] and "statements" not in witness
 
 
+@pytest.mark.costly
 def test_no_read_is_named_if_several_other_tables_were_stale(monkeypatch):
     async def draw(app, body):
         count = await count_in(app, "left") + await count_in(app, "right")
@@ -103,6 +105,7 @@ def test_only_a_write_that_took_effect_makes_an_unlocked_read_stale(read_name, a
     assert (read.stale is not None) is is_stale
 
 
+@pytest.mark.costly
 def test_races_at_one_hold_with_different_stale_reads_are_not_merged(monkeypatch):
     async def order(app, body):
         if not await app.query("SELECT shops", lambda: count_rows(app, "shops")):
@@ -216,6 +219,7 @@ def test_a_constraint_is_suggested_only_if_the_check_has_missed_a_row(monkeypatc
     assert find_witness(monkeypatch, "order", order=order)[0]["fix"].startswith(fix)
 
 
+@pytest.mark.costly
 def test_a_constraint_is_suggested_if_the_check_has_found_one_row_and_missed_another(monkeypatch):
     async def order(app, body):
         count = await app.query("SELECT orders", lambda: count_rows(app, "orders"))

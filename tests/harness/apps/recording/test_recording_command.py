@@ -54,6 +54,7 @@ async def test_the_commands_children_end_with_it(tmp_path, ending):
         assert select.select([output], [], [], 60)[0] and output.read() == ""  # no process has it open any more
 
 
+@pytest.mark.costly
 def test_a_line_is_read_from_the_terminal_in_a_background_group():
     ours, theirs = pty.openpty()
     child = "os.setpgid(0, 0); print(repr(asyncio.run(read_line())), flush=True)"

@@ -42,6 +42,7 @@ def test_a_second_row_of_history_is_only_a_warning(monkeypatch, table, columns, 
     assert any(note.startswith(f"taken for bookkeeping, where a difference is only a warning: {table};") for note in results.notes) is valid
 
 
+@pytest.mark.costly
 def test_a_document_of_history_does_not_hide_the_others_in_its_collection(monkeypatch):
     async def note(app, body):
         await app.query("INSERT accounts", lambda: app.db.add("accounts", field="email", oldValue="a", newValue="b"))
@@ -68,6 +69,7 @@ def add_numbered(app, table, **values):
     return key
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("parent", "column", "valid"),
     [
@@ -115,6 +117,7 @@ def test_a_column_that_a_new_row_has_itself_does_not_refer_to_it():
     assert list(list_new_ids(Ledger(rows={("db", "project_users", "2"): row}))) == [("db", "projectuserid", "2")]
 
 
+@pytest.mark.costly
 def test_a_parent_that_is_created_twice_is_named_without_the_rows_that_refer_to_it(monkeypatch):
     async def add(app, body):
         basket = await app.query("SELECT baskets", lambda: count_rows(app, "baskets"))
@@ -126,6 +129,7 @@ def test_a_parent_that_is_created_twice_is_named_without_the_rows_that_refer_to_
     assert "baskets" in name and "lines" not in name
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("column", "old", "new", "valid"),
     [

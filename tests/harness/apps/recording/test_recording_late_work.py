@@ -69,6 +69,7 @@ async def order_once(app, body):
     return await order(app, body)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("handler", "shipments"), [(order, 2), (order_once, 1)])
 def test_a_trial_ends_when_its_jobs_are_done(monkeypatch, handler, shipments):
     app = Shop(handler)
@@ -80,6 +81,7 @@ def test_a_trial_ends_when_its_jobs_are_done(monkeypatch, handler, shipments):
         assert trial.deadline.at_s < SLOW_POLL_S
 
 
+@pytest.mark.costly
 def test_the_job_that_a_race_adds_is_awaited(monkeypatch):
     assert list_names(Shop(order_once).run_races(monkeypatch)) == [SHIPPED_TWICE]
 
@@ -188,6 +190,7 @@ def pay_and_ship(*repairs_s):
     return pay
 
 
+@pytest.mark.costly
 def test_only_the_first_two_races_that_stay_wrong_are_watched_until_their_deadline(monkeypatch):
     app = Shop(pay_and_ship(None))
     assert list_names(app.run_races(monkeypatch)) == ["race: accounts (balance changed less) in POST /order"]
@@ -203,6 +206,7 @@ def test_a_race_that_a_worker_repairs_before_the_deadline_is_no_finding(monkeypa
     assert Shop(pay_and_ship(3)).run_races(monkeypatch).valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("repairs_s", [(None, 3), (None, 3, None, 3)])
 def test_a_repair_that_is_missed_is_not_confirmed_by_repeats_that_end_early(monkeypatch, repairs_s):
     assert Shop(pay_and_ship(*repairs_s)).run_races(monkeypatch).valid is not False
@@ -219,6 +223,7 @@ def test_a_job_that_the_recording_did_not_have_is_awaited(monkeypatch):
     assert {count_sent(trial, "POST /gifts") for trial in app.list_serial_trials()} == {1}
 
 
+@pytest.mark.costly
 def test_a_race_with_a_queued_job_is_watched_although_earlier_ones_have_stayed_wrong(monkeypatch):
     lost_updates = itertools.count(1)
 
@@ -243,6 +248,7 @@ def test_a_race_with_a_queued_job_is_watched_although_earlier_ones_have_stayed_w
     assert {count_sent(trial, "UPDATE repairs") for trial in with_repair} == {1}
 
 
+@pytest.mark.costly
 def test_late_work_gets_the_whole_time_after_a_lost_message(monkeypatch):
     waits_s, wait_for_jobs = [], replaying.ReplayRunner._wait_for_jobs
 

@@ -66,6 +66,7 @@ def test_a_request_that_its_memory_refuses_is_tested_after_all(monkeypatch):
     assert RestartedApplication(claim=claim_once).test(monkeypatch, "claim", scope="races").valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("handlers", "restarts"), [({}, 0), ({"draw": 1, "spin": 2}, 1)])
 def test_without_a_cache_there_is_at_most_one_restart(monkeypatch, handlers, restarts):
     rng = random.Random(1)
@@ -89,6 +90,7 @@ def test_a_login_in_memory_serves_all_other_trials_before_a_restart_ends_it(monk
     assert [group.problem for group in app.log.recorded.groups] == ["", ""]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("scope", "has_pairs"), [("likely-races", False), ("races", True)])
 def test_the_quickest_scope_restarts_for_no_pair_and_says_so(monkeypatch, scope, has_pairs):
     app = RestartedApplication(pay=pay_from_cache, spend=pay_carelessly)

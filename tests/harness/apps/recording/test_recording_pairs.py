@@ -65,6 +65,7 @@ def test_shared_code_is_raced_in_a_few_pairs_and_hides_no_other_conflict():
     assert next(pair.stage for pair in pairs if pair.list_routes() == ["POST /x", "POST /y"]) is Stage.LIKELY_RACE
 
 
+@pytest.mark.costly
 def test_write_skew_across_tables_is_found(monkeypatch):
     def check_then_add(table, other):
         async def handle(app, day):
@@ -80,6 +81,7 @@ def test_write_skew_across_tables_is_found(monkeypatch):
     assert name.endswith(" in POST /rest + POST /work")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("commits_first", [False, True])
 def test_a_job_that_is_sent_before_its_commit_is_found(monkeypatch, commits_first):
     async def work(app, key):
@@ -101,6 +103,7 @@ def test_a_job_that_is_sent_before_its_commit_is_found(monkeypatch, commits_firs
     assert RecordedApplication(invite=invite).test(monkeypatch, "invite", scope="likely-races").valid is commits_first
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("lines", [("get", "put", "get"), ("put", "get")], ids=" ".join)
 def test_a_read_that_fills_a_cache_is_raced_with_the_write_that_invalidates_it(monkeypatch, lines):
     async def change_price(app, body):

@@ -49,6 +49,7 @@ def run_vote(monkeypatch, user, voter, **settings):
     return app, app.test(monkeypatch, f"vote/{user}/{voter}", **settings)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("users", [("zebulonia", "quuxington"), ("mary-jo", "McLeod"), ("deadpool", "x_ray9")])
 def test_a_findings_name_is_the_same_for_all_users(monkeypatch, users):
     app, results = run_vote(monkeypatch, *users)
@@ -56,6 +57,7 @@ def test_a_findings_name_is_the_same_for_all_users(monkeypatch, users):
     assert_hidden(app, results, *users)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", [LOST_VOTE, "race: score:zebulonia (quux changed less) in POST /vote/zebulonia/quux"])
 def test_a_name_with_or_without_users_is_accepted_and_tried(monkeypatch, name):
     app, results = run_vote(monkeypatch, "zebulonia", "quux", only=name)
@@ -67,6 +69,7 @@ def test_a_name_with_or_without_users_is_accepted_and_tried(monkeypatch, name):
     assert run_vote(monkeypatch, "bob", "quux", accept={name: "known"})[1].valid is (name == LOST_VOTE)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("pattern", "is_ignored"), [("score:zeb*", True), ("score:zebulonia.quux", True), ("*data*", False)])
 def test_ignore_matches_the_real_names(monkeypatch, pattern, is_ignored):
     log, names = run_vote(monkeypatch, "zebulonia", "quux")[0].live_log, NameMasker()
@@ -82,6 +85,7 @@ def test_an_old_value_of_a_touched_row_is_masked_in_the_path(monkeypatch):
     assert_hidden(app, results, "zebulon")
 
 
+@pytest.mark.costly
 def test_keys_of_json_long_numbers_and_typed_states_are_masked(monkeypatch):
     async def join(app, body):
         row = {"votes": {"Zebulonia Quux": 3, "xanthe": 1}, "card": CARD, "nino": 123456789, "sim": 10**21 + 7, "state": "Texas"}
@@ -121,6 +125,7 @@ def test_a_lost_update_of_a_long_number_is_still_found(monkeypatch, is_once):
     assert anomaly.witness["effects"][-1][-1] == ("+<number 1>" if is_once else "+7000000001")  # only what adds up is an amount
 
 
+@pytest.mark.costly
 def test_a_route_that_a_row_records_stays_readable(monkeypatch):
     async def recharge(app, body):
         await app.query("INSERT ledger", lambda: app.db.add("ledger", reason="recharge", about="accounts", path="/recharge"))

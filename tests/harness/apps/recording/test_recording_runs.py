@@ -105,6 +105,7 @@ def script(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.costly
 def test_the_words_after_two_dashes_are_the_command_and_are_not_stored(script, capfd):
     assert script("--yes", "--", "true", "--store", "-u", "ann:hunter2") == (2, ["begin", '["true","--store","-u","ann:hunter2"]', "close"])
     assert "no recorded request changed data" in capfd.readouterr().out
@@ -112,6 +113,7 @@ def test_the_words_after_two_dashes_are_the_command_and_are_not_stored(script, c
     assert script("--yes", "--record")[1] == ["begin", "null", "close"]
 
 
+@pytest.mark.costly
 def test_nothing_is_saved_or_recorded_without_consent(script, capfd):
     assert script("--", "true") == (254, ["close"])
     assert "the PostgreSQL database shop in db" in (said := capfd.readouterr().err) and "add --yes" in said
@@ -193,6 +195,7 @@ def fail(error):
     return during
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("during", "code"),
     [(interrupt(signal.SIGINT), 130), (interrupt(signal.SIGTERM), 130), (fail(LostError("gone")), 2), (fail(ValueError("oops")), 255)],
@@ -213,6 +216,7 @@ def test_a_killed_run_says_that_the_data_has_not_been_put_back(script, capfd):
     assert runs.NOT_RESTORED in (said := capfd.readouterr().out) and "your data was not put back: run `splitbrain heal " in said
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("error", [None, UsageError("the tests sent no request")])
 def test_data_that_is_not_back_is_the_headline_also_after_an_error(script, capfd, monkeypatch, error):
     monkeypatch.setattr(State, "close", lambda *_: Ending(["the table orders is gone"], []))

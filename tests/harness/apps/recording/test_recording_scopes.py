@@ -76,6 +76,7 @@ def test_a_lock_that_is_released_before_the_commit_hides_no_race(monkeypatch):
     assert list_names(LockingApplication(pay=pay).test(monkeypatch, "pay", scope="races")) == [LOST_UPDATE]
 
 
+@pytest.mark.costly
 def test_a_check_before_the_lock_is_the_cause_although_the_rival_had_to_wait(monkeypatch):
     async def create(app, body):
         if await app.query("SELECT teams", lambda: count_rows(app, "teams")):
@@ -88,6 +89,7 @@ def test_a_check_before_the_lock_is_the_cause_although_the_rival_had_to_wait(mon
     assert anomaly.kind == "read-modify-write" and anomaly.witness["statements"][0].startswith("SELECT teams")
 
 
+@pytest.mark.costly
 def test_a_check_before_the_lock_is_found_although_a_rival_that_meets_the_lock_fails(monkeypatch):
     async def create(app, body):
         if await app.query("SELECT teams", lambda: count_rows(app, "teams")):
@@ -126,6 +128,7 @@ def test_a_trial_ends_once_its_retry_has_been_seen(monkeypatch):
     assert app.seconds < 5  # `within` is 10 s
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("scope", "faults", "left_out"),
     [
@@ -164,6 +167,7 @@ def add_once(table):
     return handle
 
 
+@pytest.mark.costly
 def test_shards_together_try_each_case_of_the_whole_run_once(monkeypatch):
     def run(shard, lines):
         app = RecordedApplication(pay=pay_carelessly, tip=pay_carelessly, **{name: add_once(name) for name in "abcdef"})
@@ -239,6 +243,7 @@ def list_pair_names(app):
     return [each.name for each in app.log.scenarios if " + " in each.name]
 
 
+@pytest.mark.costly
 def test_the_likely_pairs_are_no_more_than_the_requests_and_the_next_scope_has_the_rest(monkeypatch):
     monkeypatch.setattr(choosing, "MIN_LIKELY_PAIRS", 1)
     routes = ["a", "b", "c", "d"]

@@ -105,6 +105,7 @@ def test_a_failover_that_no_partition_causes_is_named(pod, says):
     assert says in explain_untested_failover([make_pod(), pod]) and not explain_untested_failover([make_pod()])
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("spec", "annotations", "mesh"),
     [

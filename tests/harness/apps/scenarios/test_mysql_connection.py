@@ -22,6 +22,7 @@ def test_a_further_connection_reads_no_certificates(monkeypatch):
     assert load.call_count <= 1  # older releases of PyMySQL do not prefer TLS
 
 
+@pytest.mark.costly
 def test_each_connection_verifies_the_server_as_pymysql_would():
     for options in ({}, {"ssl": {"verify_mode": True}}, {}):
         kinds = (MysqlConnection, pymysql.Connection)

@@ -71,6 +71,7 @@ def test_a_correct_application_is_valid(monkeypatch):
     assert {each.injections[0].fault for each in app.log.trials if each.injections} == {"race", "lost-answer", "lost-request"}
 
 
+@pytest.mark.costly
 def test_a_race_is_confirmed_at_once_and_its_replay_fails(monkeypatch):
     app, scenario = SimulatedApplication(pay=pay_carelessly), build_scenario("pay", "ab")
     results = app.run(monkeypatch, scenario)
@@ -118,6 +119,7 @@ def test_a_write_to_a_database_that_is_not_observed_is_refused(monkeypatch):
         app.run(monkeypatch, build_scenario("pay"))
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("after_error", "findings"), [("/basket/", []), ("/thanks/", ["missing-effect: wallets"])])
 def test_a_redirect_is_a_success_only_where_a_success_leads(monkeypatch, after_error, findings):
     async def submit(app, wallet):
@@ -242,6 +244,7 @@ def draw_variants(draw):
     return order
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("steps", "seed"), [("a", 68), ("ab", 1), ("ab", 5), ("ab", 39)])  # one repeat would confirm these
 def test_a_random_value_is_no_finding(monkeypatch, steps, seed):
     chance = random.Random(seed)
@@ -274,6 +277,7 @@ def test_a_refused_write_names_what_was_stored(monkeypatch):
     assert [label for label, _ in iter_parts(outline_scenario_run(results))][:2] == ["expected", "actual"]
 
 
+@pytest.mark.costly
 def test_a_delivery_that_is_made_up_for_in_a_later_trial_is_not_that_trials(monkeypatch):
     undelivered = []
 
@@ -360,6 +364,7 @@ def test_a_retried_write_to_a_row_of_no_trial_is_found(monkeypatch, is_idempoten
     assert list_findings(results) == ["double-effect: payouts"] * (not is_idempotent) and results.valid is is_idempotent
 
 
+@pytest.mark.costly
 def test_a_job_that_runs_again_after_its_last_message_failed_is_found(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.apps.scenarios.campaign.PAIRS_UNTIL_S", 0)
 
@@ -415,6 +420,7 @@ def test_what_only_a_second_step_sends_is_noted_without_learning_again(monkeypat
     assert ["".join(each.steps) for each in app.log.trials if not each.injections] == ["", "a", "a", "b", "ab", "ba"]
 
 
+@pytest.mark.costly
 def test_what_is_left_half_done_in_the_same_tables_is_one_warning(monkeypatch):
     async def buy(app, wallet):
         if not app.is_armed("lost-answer"):  # so that only the other faults show a dual write

@@ -85,6 +85,7 @@ def run_file(capsys):
     return run_cli(capsys, "run", "market.toml", "--compose", "market", "--yes-outside", "--junit", "junit.xml")
 
 
+@pytest.mark.costly
 def test_run_that_ends_is_valid_but_was_not_while_it_went_on(script, capsys):
     script(make_valid_log(), None)
     code, out, _ = run_file(capsys)
@@ -134,6 +135,7 @@ def test_run_can_be_sent_to_a_child_that_is_no_fork(script):
     assert json.loads((folder / "trials.json").read_text())["cut_short"] == ""
 
 
+@pytest.mark.costly
 def test_run_that_cannot_attach_leaves_latest_alone(script, capsys, monkeypatch):
     script(make_buggy_log(), None)
     run_file(capsys)

@@ -88,6 +88,7 @@ def test_own_data_with_a_name_like_a_queue_or_bookkeeping(table, row):
     assert judge_fault(write_rows(table, row), rows=[row, row]) == (False, [f"double-effect: {table}"], [])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("usual", "failed"),
     [
@@ -131,6 +132,7 @@ def test_an_upsert_may_tell_both_that_it_created_the_row():
     assert judge_race(put, answer=201) == (True, [], ["status: wallets"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["version", "lock_version", "__v", "run_count", "request_count", "seq"])
 def test_a_counter_of_writes_is_no_effect(column):
     def act(shop, step, writes=1, **how):
@@ -184,6 +186,7 @@ def test_a_lost_update_in_a_hash_whose_fields_are_ids():
     assert judge_race(act, amount=0) == (False, ["race: products"], [])
 
 
+@pytest.mark.costly
 def test_four_equal_requests_of_which_one_meets_a_version_conflict():
     def race(**last):
         return lambda shop: {step: pay(shop, step, **last if step == "d" else {}) for step in "abcd"}

@@ -180,6 +180,7 @@ def test_text_of_the_document_stays_text(tmp_path):
     assert all(line.isprintable() for line in text.split("\n"))
 
 
+@pytest.mark.costly
 def test_recursion_and_size_are_bounded(tmp_path):
     document = wallets(ref("Tree"))
     document["components"] = {"schemas": {"Tree": fields(**{f"child{i}": ref("Tree") for i in range(50)})}}
@@ -196,6 +197,7 @@ def list_places(value):
         yield from list_places(value[key])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("original", [BANK, BUCKETS])
 def test_a_damaged_document_gives_a_draft_that_loads_or_a_skeleton(original, tmp_path, sample):
     rng, loaded = random.Random(1), 0

@@ -46,6 +46,7 @@ LOWERED = [  # the table, its usual rows, those after the fault, how else the tr
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("table", "usual", "faulted", "how", "place"), LOWERED)
 def test_what_a_name_lowers_is_a_guess_that_one_line_overrules(table, usual, faulted, how, place):
     log = judge_rows(table, usual, faulted, **how)
@@ -56,6 +57,7 @@ def test_what_a_name_lowers_is_a_guess_that_one_line_overrules(table, usual, fau
     assert check_trials(log, "run").valid is False
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("table", "usual", "faulted", "how", "place"), LOWERED)
 def test_a_name_does_not_lower_what_is_read(table, usual, faulted, how, place):
     column = place.partition(".")[2]
@@ -68,6 +70,7 @@ def test_a_warning_that_holds_under_any_name_is_no_guess():
     assert results.valid is True and results.warnings and not list_guesses(results)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("holds_keys", "column"), [(True, "value"), (True, ""), (False, "")])
 @pytest.mark.parametrize("is_displayed", [True, False])
 def test_keys_and_documents_that_a_reader_fetches_are_not_lowered(holds_keys, column, is_displayed):
@@ -82,6 +85,7 @@ def test_keys_and_documents_that_a_reader_fetches_are_not_lowered(holds_keys, co
     assert check_trials(shop.log, "run").valid is not is_displayed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["status", "c1"])
 @pytest.mark.parametrize(("usual", "other"), [("paid", "failed"), (1, 2), (True, False)])
 def test_a_failed_attempt_comes_before_the_success_and_a_copy_after_it(column, usual, other):
@@ -109,6 +113,7 @@ def test_a_number_that_adds_up_is_no_state(column):
     assert Shop(act).judge(lambda shop: {"a": act(shop, "a", 2, 500)})[:2] == (False, ["double-effect: wallets"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["number", "c1"])
 @pytest.mark.parametrize("is_same", [True, False])
 def test_two_rows_must_not_get_the_same_of_values_that_never_repeat(column, is_same):
@@ -130,6 +135,7 @@ def judge_seen(see, wrong):
     return check_trials(shop.log, "run").valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("field", ["version", "bay_id", "total_time", "c1"])
 def test_a_see_step_is_compared_whatever_its_fields_are_called(field):
     assert judge_seen(lambda trial: {"count": len(trial.steps), field: len(trial.steps)}, {field: 1}) is False
@@ -154,6 +160,7 @@ def test_a_server_error_in_a_fault_free_trial_masks_nothing():
     assert shop.judge(lambda shop: {"a": pay(shop, "a", charges=2)}) == (False, ["double-effect: POST /charges"], [])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["status", "c1"])
 @pytest.mark.parametrize("states", [("new", "done"), (0, 7), (7, 0)])
 def test_a_new_row_that_is_stuck_has_no_moved_id(monkeypatch, column, states):
@@ -187,6 +194,7 @@ def test_only_a_slightly_higher_whole_number_may_come_from_a_sequence(monkeypatc
     assert SqlApplication(schema + "INSERT INTO accounts VALUES (1, 0)", order=order).test(monkeypatch, "order").valid is valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", ["status", "c1"])
 @pytest.mark.parametrize("answer", [202, 500])
 def test_a_numeric_state_may_say_that_the_application_has_given_up(monkeypatch, column, answer):
@@ -218,6 +226,7 @@ def test_a_filtered_amount_that_a_retry_moves_again_is_no_state(monkeypatch):
     assert "double-effect: t1 (loss at api) in POST /take" in list_names(app.test(monkeypatch, "take"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_displayed", [False, True])
 def test_a_name_does_not_remove_what_a_refusal_writes(monkeypatch, is_displayed):
     async def claim(app, body):

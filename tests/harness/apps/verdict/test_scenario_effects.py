@@ -22,6 +22,7 @@ from splitbrain.harness.store.trials import Change, Message, Point, TrialRecord
 from tests.harness.memory_shop import NOTHING, Shop, pay
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("how", "valid", "findings", "warnings"),
     [
@@ -48,6 +49,7 @@ def test_one_request_under_a_fault(how, valid, findings, warnings):
     assert Shop(pay, "a").judge(lambda shop: {"a": pay(shop, "a", **how)}) == (valid, findings, warnings)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("second", "valid", "findings", "warnings"),
     [
@@ -160,6 +162,7 @@ def test_a_difference_must_be_confirmed_and_must_last():
     assert "came later" in check_trials(shop.log, "run").reason
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("fields", "warnings"),
     [
@@ -178,6 +181,7 @@ def test_other_findings_still_fail(fields):
     assert Shop(pay, **fields).judge(lambda shop: {"a": pay(shop, "a"), "b": pay(shop, "b", amount=0)}, "race")[0] is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(8))
 def test_background_work_and_random_values_are_never_blamed(seed):
     chance = random.Random(seed)
@@ -396,6 +400,7 @@ def test_a_word_inside_a_status_does_not_excuse_a_lost_charge(status):
     assert Shop(pay, "a").judge(lambda shop: {"a": pay(shop, "a", charges=0, status=status)})[0] is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("evidence", ["none", "a statement", "the user's line"])
 def test_a_name_lowers_a_lost_update_only_as_a_guess(evidence):
     def lock_funds(shop, step, amount=1):

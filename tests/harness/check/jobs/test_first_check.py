@@ -131,6 +131,7 @@ def test_the_plain_path_answers_if_it_is_faster_and_finished_kernels_stay(capfd)
     assert capfd.readouterr() == ("", "")
 
 
+@pytest.mark.costly
 def test_the_compiler_answers_if_it_is_faster():
     assert race(never)["facts"] == {"by": "kernel", "twice": 42}
     assert not is_cold(make_kernel()) and use_kernels()
@@ -159,6 +160,7 @@ def test_what_the_plain_path_cannot_decide_gets_the_compiled_verdict(plain, core
     assert race(plain, timeout_s=2 if plain is never else 100)["facts"]["by"] == "kernel"
 
 
+@pytest.mark.costly
 def test_a_history_too_large_for_objects_is_read_with_kernels():
     def read():
         if not use_kernels():
@@ -191,6 +193,7 @@ def test_a_compiler_that_fails_does_not_decide(tmp_path):
     assert race(plain, compiled)["facts"] == {"by": "python"}
 
 
+@pytest.mark.costly
 def test_results_for_a_file_that_grew_are_not_mixed_with_the_shorter_history():
     parent = os.getpid()
 
@@ -202,6 +205,7 @@ def test_results_for_a_file_that_grew_are_not_mixed_with_the_shorter_history():
     assert facts == {"for": parent}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("min_time_s", "is_requested"), [(0, True), (1000, False)])
 def test_no_check_of_a_series_waits_and_only_a_slow_one_requests_the_compiler(min_time_s, is_requested, monkeypatch, capfd):
     monkeypatch.setattr(first_check, "MIN_PLAIN_TIME_S", min_time_s)
@@ -212,6 +216,7 @@ def test_no_check_of_a_series_waits_and_only_a_slow_one_requests_the_compiler(mi
     assert capfd.readouterr() == ("", "")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("codes", "answering"), [(["nothing-observed"], "python"), (["over-budget"], "kernel"), (["no-real-time", "over-budget"], "kernel")]
 )
@@ -253,6 +258,7 @@ def count_compilers(**options):
     return race(plain, never, **options)["facts"]["compilers"]
 
 
+@pytest.mark.costly
 def test_no_compiler_starts_while_a_run_is_live():
     with live_runs.mark_run_as_live():
         assert count_compilers() == 0
@@ -273,6 +279,7 @@ def test_a_run_that_starts_stops_the_compiler(tmp_path):
     assert race(plain, compiled)["facts"] == {"by": "python"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("takes_over", [False, True])
 def test_only_a_large_history_replaces_the_background_compiler(takes_over, folder, monkeypatch):
     monkeypatch.setattr(first_check, "MIN_TAKEOVER_BYTES", first_check._estimate_size(Path(__file__)) + (0 if takes_over else 1))
@@ -283,6 +290,7 @@ def test_only_a_large_history_replaces_the_background_compiler(takes_over, folde
         assert background_compiler.is_running() is not takes_over
 
 
+@pytest.mark.costly
 def test_the_compiler_has_a_low_priority(tmp_path, monkeypatch):
     def compile_noting_priority(kernel, signature, real=Kernel._compile):
         (tmp_path / "nice").write_text(str(os.nice(0)))
@@ -323,6 +331,7 @@ def test_a_pipe_is_read_once_and_then_treated_like_a_file(max_plain_bytes, answe
         assert pipes.get_kept_bytes(path) is None
 
 
+@pytest.mark.costly
 def test_a_history_from_a_pipe_is_checked_without_compiling(tmp_path, monkeypatch):
     monkeypatch.setattr(background_compiler, "count_cores", lambda: 1)
     with subprocess.Popen(["cat", write_queue(tmp_path / "h.log", 10_000)], stdout=subprocess.PIPE) as writer:
@@ -341,6 +350,7 @@ def test_a_conversion_does_not_wait_for_the_compiler(tmp_path, monkeypatch):
     assert cache.is_empty() and background_compiler._is_requested
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "value"), [("count_cores", lambda: 1), ("read_cpu_quota", lambda: 1.5), ("COMPILER_MEMORY", 1 << 62)], ids=lambda _: ""
 )
@@ -367,6 +377,7 @@ def test_a_containers_quota_is_read(tmp_path, files, cores):
     assert parallel.read_cpu_quota(tmp_path) == cores
 
 
+@pytest.mark.costly
 def test_without_a_writable_cache_both_paths_work(monkeypatch):
     monkeypatch.setenv(cache.FOLDER_VARIABLE, f"{__file__}/kernels")
     assert race(compiled=never)["facts"]["by"] == "python"
@@ -380,10 +391,12 @@ def test_a_read_only_cache_is_used(monkeypatch):
         assert use_kernels() and make_kernel()(2) == 4
 
 
+@pytest.mark.costly
 def test_a_library_may_check_from_any_thread():
     assert parallel.run_in_threads(lambda number: number and race(never), 2)[1]["facts"]["by"] == "kernel"
 
 
+@pytest.mark.costly
 def test_the_environment_chooses_a_path(monkeypatch):
     monkeypatch.setenv(policy.MODE_VARIABLE, "plain")
     assert race(compiled=never)["facts"]["by"] == "python"
@@ -410,6 +423,7 @@ def test_nothing_is_compiled_during_a_run():
     assert run_without_compiling(lambda: by_kernel() if use_kernels() else by_python()) == by_kernel()
 
 
+@pytest.mark.costly
 def test_compiling_counts_against_neither_limit_of_a_checker():
     def judge():
         with policy.permit_compilation():
@@ -433,6 +447,7 @@ def test_the_compiler_does_not_run_a_users_checker(tmp_path):
     assert checking._check_builtin(case._replace(specs=case.specs[1:]), CheckRequest()).checkers.keys() == {"stats"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("damage", [lambda data: b"", lambda data: data[:-100], lambda data: bytes(len(data))])
 def test_a_damaged_cache_is_repaired(folder, damage):
     make_kernel()(1)
@@ -452,6 +467,7 @@ def test_a_damaged_runtime_is_not_linked(folder):
     assert machine_code._load_runtime() == image and path.read_bytes() == content
 
 
+@pytest.mark.costly
 def test_compilers_at_once_leave_a_usable_cache(folder):
     verdicts = run_jobs([Job(str(number), by_kernel) for number in range(4)], 100, 1000, at_once=4)
     assert [verdict.facts["twice"] for verdict in verdicts.values()] == [42] * 4

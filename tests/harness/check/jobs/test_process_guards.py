@@ -48,6 +48,7 @@ def stop(headline, detail="", hint=""):
     return Verdict.unknown("checker-stopped", headline, detail, hint)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("function", "verdict"),
     [
@@ -159,6 +160,7 @@ def run(main, meanwhile=None):
     return supervise(lambda enclosed: enclosed(), main, meanwhile)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("main", "code"),
     [
@@ -174,6 +176,7 @@ def test_a_run_that_returns_or_raises_has_its_exit_code(main, code):
     assert (ended, ended.exit_code) == (ProcessExit(code), code)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("main", "crash"),
     [

@@ -26,6 +26,7 @@ def list_added(run, until_s):
     return [op.value for op in run.ops if (op.f, op.type) == ("add", "ok") and op.time <= until_s * 1e9]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("lost", "limit", "valid"),
     [
@@ -43,6 +44,7 @@ def test_a_loss_passes_only_within_the_limit(tmp_path, lost, limit, valid):
     assert check(simulate(*lost), tmp_path, max_loss=limit).valid is valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("others", "valid"), [({}, True), ({"max_outage": 1}, False), ({"max_latency": 1}, "unknown")])
 def test_every_headline_states_an_accepted_loss(tmp_path, others, valid):
     results = check(simulate((5, 9)), tmp_path, max_loss=5, **others)
@@ -50,6 +52,7 @@ def test_every_headline_states_an_accepted_loss(tmp_path, others, valid):
     assert f"accepted loss: {results.at_end[0].on_no_node} " in describe_headline(results)[1]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lost", "valid"), [((5, 9), True), ((19, 20), False)])
 def test_a_line_accepts_only_its_own_loss(tmp_path, lost, valid):
     assert check(simulate(lost, max_loss_s=5), tmp_path).valid is valid
@@ -76,6 +79,7 @@ def test_an_old_write_is_not_among_the_last_seconds(tmp_path):
     assert check(run, tmp_path, max_loss=5).valid is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("spoil", "valid"),
     [
@@ -105,6 +109,7 @@ def test_a_write_that_only_one_node_lacks_is_not_accepted(tmp_path):
     assert check(run, tmp_path, max_loss=5).valid is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit_s", "valid"), [(8, True), (5, False)])
 def test_a_restore_may_lose_the_writes_since_the_backup(tmp_path, limit_s, valid):
     run = SimulatedRun().inject("command", 5, 5.2, nodes=["n1"], name="backup")
@@ -114,6 +119,7 @@ def test_a_restore_may_lose_the_writes_since_the_backup(tmp_path, limit_s, valid
     assert ["restore" in row.fault for row in results.availability if row.lost] == [True]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("seen_of_y", "kept_of_y", "valid"), [([1, 2], [1, 3], True), ([1, 2], [1, 2, 3], False), ([1, 2, 2], [1, 3], False)]
 )
@@ -136,6 +142,7 @@ def test_the_limit_applies_to_a_plain_history(tmp_path, limit, valid):
     assert sb.check(run.ops, as_="set", max_loss=limit).results.valid is valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("shift_s", [-7, -100])
 @pytest.mark.parametrize(("lost", "limit", "valid"), [((5, 9), 5, True), ((5, 9), 3, False), ((26, 31), 5, "unknown")])
 def test_the_clock_of_a_plain_history_may_begin_below_zero(tmp_path, shift_s, lost, limit, valid):
@@ -170,6 +177,7 @@ def test_an_early_fault_that_loses_everything_is_not_accepted(tmp_path):
     assert check(run, tmp_path, max_loss=5).valid == "unknown"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("is_rolling", "valid"), [(False, "unknown"), (True, False)])
 def test_a_long_fault_does_not_make_an_old_write_recent(tmp_path, is_rolling, valid):
     run = SimulatedRun()
@@ -182,6 +190,7 @@ def test_a_long_fault_does_not_make_an_old_write_recent(tmp_path, is_rolling, va
     assert check(run, tmp_path, max_loss=5).valid == valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("delay", "kill", "option", "valid"),
     [
@@ -197,12 +206,14 @@ def test_a_fault_does_not_borrow_the_limit_of_an_overlapping_one(tmp_path, delay
     assert check(lose(run, (17.5, 20)), tmp_path, max_loss=option).valid == valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lost", "valid"), [([(7.5, 8), (13.5, 14)], True), ([(5, 9), (9.8, 14)], "unknown")])
 def test_each_fault_of_a_row_has_its_own_loss(tmp_path, lost, valid):
     run = SimulatedRun().inject("delay", 2, 26, nodes=["n2"]).inject("kill", 8, 9, nodes=NODES).inject("kill", 14, 15, nodes=NODES)
     assert check(lose(run, *lost), tmp_path, max_loss=5).valid == valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("at", "valid"), [(6, True), (15, False)])
 def test_an_unacknowledged_write_that_was_read_may_vanish_only_near_a_fault(tmp_path, at, valid):
     run = simulate()
@@ -218,6 +229,7 @@ def test_a_loss_just_over_its_limit_is_stated_as_longer_and_as_in_the_table(tmp_
     assert "4.1 s" in describe_headline(results)[1]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit", "valid"), [(3, True), (1, False)])
 def test_each_turn_of_a_rolling_restart_answers_for_its_own_loss(tmp_path, limit, valid):
     turns = {node: {"began_after_s": 7 * turn, "ended_after_s": 7 * turn + 7} for turn, node in enumerate(NODES)}

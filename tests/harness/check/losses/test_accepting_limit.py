@@ -31,6 +31,7 @@ def read_option(folder, **limits):
     return next((line.split()[2:] for line in lines if line.split()[:2] == ["accept", "with"]), [])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lost", "limit"), [([(5, 9)], "8s"), ([(5, 5.1)], "2s"), ([(0, 20)], "any"), ([(5, 30)], "any")])
 def test_the_printed_option_accepts_the_loss(tmp_path, lost, limit):
     folder = store_run(tmp_path, *lost)
@@ -38,6 +39,7 @@ def test_the_printed_option_accepts_the_loss(tmp_path, lost, limit):
     assert main(["check", str(folder), "--max-loss", limit]) == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", list_seeds(range(12), quick=4))
 def test_it_also_accepts_the_losses_of_two_faults_that_may_adjoin(tmp_path, seed):
     rng = Random(seed)

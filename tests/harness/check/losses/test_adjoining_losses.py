@@ -31,6 +31,7 @@ def test_a_loss_is_not_accepted_because_a_pause_of_the_deposed_primary_cut_it_in
     assert lose_and_check(run, tmp_path, "15s", down=(13, 15)).valid == "unknown"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("first_s", "second_s", "wrong"), [(12, 30, True), (30, 2, False)])
 def test_the_limit_of_a_fault_that_may_be_harmless_does_not_decide(tmp_path, first_s, second_s, wrong):
     run = partition_primary(max_loss_s=first_s).inject("pause", 13, 13.3, nodes=["n1"], max_loss_s=second_s)
@@ -48,6 +49,7 @@ def test_a_second_failover_is_not_cleared_by_rejoining_before_the_losses_end(tmp
     assert second.maybe_lost == first.lost > 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit", "valid"), [("11s", "unknown"), ("10s", False)])
 def test_the_second_failover_may_have_begun_to_lose_writes_long_after_its_fault(tmp_path, limit, valid):
     run = partition_primary(rejoined=13.5).inject("partition", 10, 16, rejoins={"n2": 24}, **isolate("n2"))
@@ -66,6 +68,7 @@ def test_the_first_failover_has_its_share_if_the_second_is_the_likelier_cause(tm
     assert (results.valid, results.availability[0].lost) == ("unknown", 0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("period", [(0.5, 26), (3.5, 26), (22, 23)], ids=["long before", "with the failover", "near the end"])
 def test_a_fault_does_not_double_the_limit_unless_it_may_have_caused_half_of_the_loss(tmp_path, period):
     run = partition_primary().inject("delay", *period, **isolate("n3"))
@@ -101,6 +104,7 @@ def test_a_sample_that_shows_the_first_lost_write_after_the_rejoin_clears_the_fi
     assert {round(write.missed_at / 1e9) for write in find_fates(Timeline(history, context.events), results.at_end).lost} == {26}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("missed_at", [None, 10])
 def test_the_first_failover_has_its_share_if_it_also_lost_the_writes_before_it(tmp_path, missed_at):
     run = SimulatedRun().inject("partition", 4.5, 9, rejoins={"n1": 9.5}, **isolate("n1"))
@@ -110,6 +114,7 @@ def test_the_first_failover_has_its_share_if_it_also_lost_the_writes_before_it(t
     assert results.valid == "unknown" and all(row.lost or row.maybe_lost for row in results.availability)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("line", "valid"), [({"max_loss_s": 30}, True), ({"max_loss_s": 2}, "unknown"), ({}, "unknown")])
 @pytest.mark.parametrize("joined_by", ["outage", "delay"])
 def test_a_failover_does_not_borrow_the_limit_of_another_in_its_row(tmp_path, joined_by, line, valid):
@@ -120,12 +125,14 @@ def test_a_failover_does_not_borrow_the_limit_of_another_in_its_row(tmp_path, jo
     assert (results.valid, len(results.availability)) == (valid, 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("kind", "node", "valid"), [("pause", "n2", True), ("delay", "n3", "unknown")])
 def test_a_failover_shares_the_limit_of_a_simultaneous_fault_only_if_that_may_have_caused_it(tmp_path, kind, node, valid):
     run = partition_primary(max_loss_s=60).inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"), max_loss_s=2)
     assert lose_and_check(run.inject(kind, 13.2, 15, nodes=[node], max_loss_s=60), tmp_path, missed_at=None).valid == valid
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit", "valid"), [("7.5s", "unknown"), ("6s", False)])
 def test_a_time_in_which_no_client_asked_takes_no_share_of_a_limit(tmp_path, limit, valid):
     run = partition_primary().inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"))

@@ -25,12 +25,14 @@ def draw(seed):
     return draw_failovers(rng), rng.random() < 0.7
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", [0, 2, 6, 9, 12, 17, 29, 34, 45, 53, 64, 84])
 def test_losses_within_their_limits_are_not_invalid(tmp_path, seed):
     failovers, is_sampled = draw(seed)
     assert check(tmp_path, failovers, is_sampled, [each.loss_s + LATENCY_S for each in failovers]).valid is not False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", [37, 122, 133, 134])
 def test_a_loss_over_its_limit_does_not_borrow_that_of_another_failover(tmp_path, seed):
     failovers, is_sampled = draw(seed)
@@ -39,6 +41,7 @@ def test_a_loss_over_its_limit_does_not_borrow_that_of_another_failover(tmp_path
         assert check(tmp_path / str(position), failovers, is_sampled, limits_s).valid is not True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_sampled", [False, True])
 @pytest.mark.parametrize(("limit_s", "valid"), [(11, True), (9, False)])
 def test_a_failover_answers_for_losses_that_begin_after_it_and_outlast_the_rejoin(tmp_path, is_sampled, limit_s, valid):

@@ -31,6 +31,7 @@ def test_the_loss_fails_and_names_the_missing_flush(tmp_path, event_fields):
     assert [fix.action for fix in results.fixes] == [NO_FLUSH.action]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit", "valid"), [(0, False), (3, False), (8, True)])
 def test_only_a_limit_accepts_it(tmp_path, limit, valid):
     assert sb.check(store_power_cut(tmp_path), max_loss=limit).results.valid is valid

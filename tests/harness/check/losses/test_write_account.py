@@ -67,6 +67,7 @@ def compare_with_truth(name, seeds, on_arrays):
             assert verdict.valid == ("unknown" if undecided or CACHED in troubles else True), (seed, troubles)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("on_arrays", [False, True])
 @pytest.mark.parametrize("name", RUNS)
 def test_verdicts_and_counts_match_the_true_fates(name, on_arrays):
@@ -89,6 +90,7 @@ def test_headline_table_and_fixes_have_one_exact_count(tmp_path, name):
     assert len(find_fates(Timeline(run.finish()[0], run.events), results.at_end).lost) == lost
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("limit_s", "valid"), [(4, True), (0.1, False)])
 @pytest.mark.parametrize("name", RUNS)
 def test_every_workload_can_accept_a_loss(tmp_path, name, limit_s, valid):
@@ -176,6 +178,7 @@ def test_a_crash_does_not_lose_what_the_restarted_nodes_acknowledged(tmp_path):
     assert [row.loss_s for row in results.availability] == pytest.approx([5, 6], abs=0.15)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit_s", "valid"), [(12, True), (7, "unknown"), (4, False)])
 def test_a_loss_that_spans_an_outage_has_no_downtime_in_it(tmp_path, limit_s, valid):
     results = sb.check(lose_in_two_crashes(tmp_path, is_sampled=False)[0], max_loss=limit_s).results

@@ -74,6 +74,7 @@ def test_repeats_do_not_hide_a_late_error(tmp_path, monkeypatch):
     assert [line.text for line in own.new_lines] == ["error: no log", "request 0"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("line", "mechanisms"),
     [

@@ -71,6 +71,7 @@ def test_a_bystander_comes_after_the_power_cut(tmp_path):
     assert cause.index("power") < cause.index("delay")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("episode", ["", "blackout"])
 def test_the_headline_names_overlapping_faults_only_if_the_cause_does_not_offer_them_as_alternatives(tmp_path, episode):
     run = SimulatedRun().inject("delay", 0, 20, episode=episode, **isolate("n1")).inject("power", 8, 9, nodes=NODES, episode=episode)
@@ -264,6 +265,7 @@ def test_a_known_finding_of_another_anomaly_needs_its_fault_to_have_begun(later_
     assert _coincides_with_faults(results, ["duplicate-element"], ["kill"]) == is_known
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("node", "removed_s", "can_act"), [("n1", 7, False), ("n1", 16, True), ("n2", 7, True)])
 def test_a_fault_acts_no_longer_once_its_absent_node_is_removed(tmp_path, node, removed_s, can_act):
     run = SimulatedRun().inject("kill", 5, 6, rejoins={"n1": None}, nodes=["n1"])
@@ -304,6 +306,7 @@ def test_a_repeated_crash_answers_for_the_writes_before_it_unless_a_read_clears_
     assert "power cut" in parts["likely cause"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("limit", "valid"), [("3.5s", "unknown"), ("2s", False)])
 def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path, limit, valid):
     assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss=limit).results.valid == valid
@@ -326,6 +329,7 @@ def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", s
     return run
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "variant", [{}, {"shows_later_write": True}, {"second": (11, 13, 18)}], ids=["plain", "sample of both", "losses outlast the rejoin"]
 )
@@ -337,6 +341,7 @@ def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path, var
     assert [row.lost for row in results.availability] == [first.count, second.count, 0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("missed_at", [14, None])
 @pytest.mark.parametrize(("limit", "valid"), [("15s", "unknown"), ("5s", False)])
 def test_the_losses_of_two_failovers_in_a_row_are_not_added_up_against_the_limit(tmp_path, missed_at, limit, valid):
@@ -371,6 +376,7 @@ def test_no_fault_can_explain_the_writes_that_a_read_had_missed_before_it(tmp_pa
     assert early and all(write.missed_at < timeline.faults[1].start for write in early)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("limit", ["", "5s"])
 @pytest.mark.parametrize("second", [(11, 13, 18), (16, 17, 17), (16, 17, 21)])
 @pytest.mark.parametrize("second_node", ["n2", "n3"])

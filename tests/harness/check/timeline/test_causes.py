@@ -109,6 +109,7 @@ def test_kill_of_the_primary_is_named_before_an_earlier_kill_of_a_replica(tmp_pa
     assert "around that time" in get_verdict_line(verdict, "next step")
 
 
+@pytest.mark.costly
 def test_checking_a_small_history_does_not_import_asyncio():
     history = Path(__file__).parents[4] / "examples" / "write-skew.edn"
     code = f"import sys; from splitbrain.harness.cli.main import main; main(['check', {str(history)!r}]); print('asyncio' in sys.modules)"

@@ -75,6 +75,7 @@ def write_log(folder, node, lines, since=12 * 3600):
     (folder / node / "service.log").write_text("".join(f"{stamp} {text}\n" for stamp, (_, text) in zip(stamps, lines)))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("since", [12 * 3600, 86400 - 50])  # the second run goes on after midnight
 def test_lines_are_found_by_arrival_time(tmp_path, since):
     lines = [(at / 100, f"line {at} {'x' * 30}") for at in range(20_000)]  # 1 MB

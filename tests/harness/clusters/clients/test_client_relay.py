@@ -149,6 +149,7 @@ async def test_relay_refuses_connections_while_the_node_is_down(side, node):
     again.server.close()
 
 
+@pytest.mark.costly
 async def test_large_data_and_eof_pass_in_both_directions(side, node):
     reader, writer = await asyncio.open_connection(*side.site(node, "n1").endpoint(N1, 7))
     data = os.urandom(1 << 20) * 8

@@ -41,6 +41,7 @@ def run_behind_gate(code, route, servers):
     return done.stderr, select.select(servers, [], [], 0)[0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("how", CONNECTS)
 def test_connection_is_redirected(servers, how):
     assert run_behind_gate(CONNECTS[how], lambda *_: servers[1].getsockname(), servers) == ("", [servers[1]])

@@ -59,6 +59,7 @@ async def test_cancelled_command_is_killed(tmp_path):
     assert ended(place.read_text())
 
 
+@pytest.mark.costly
 def test_command_dies_with_a_killed_harness(tmp_path):
     place = tmp_path / "pid"
     harness = subprocess.Popen([sys.executable, "-P", "-c", HARNESS], env={**os.environ, "PLACE": str(place)})
@@ -68,6 +69,7 @@ def test_command_dies_with_a_killed_harness(tmp_path):
     assert ended(place.read_text())
 
 
+@pytest.mark.costly
 def test_replay_shows_its_commands_and_runs_them_only_if_allowed(tmp_path):
     proof, run = tmp_path / "proof", tmp_path / "run"
     run.mkdir()

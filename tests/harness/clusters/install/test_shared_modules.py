@@ -110,6 +110,7 @@ def test_processes_and_sockets_are_read_whatever_a_program_is_called(tmp_path):
     assert procfs.read_stat(child.pid) is None and not list(procfs.read_sockets(["tcp"], child.pid))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("script", ["ssh/supervisor.py", "ssh/sweep.py", "docker/network/forward.py"])
 def test_packed_script_runs_without_splitbrain(script):
     ast.parse((CLUSTERS / script).read_text(), feature_version=(3, 9))

@@ -79,6 +79,7 @@ def test_no_kubectl(mock, refuse, monkeypatch):
     assert "kubectl is not on PATH" in refuse(f"run {SHOP}")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("stderr", "says"),
     [
@@ -156,6 +157,7 @@ def test_a_lost_connection_is_not_taken_for_a_refusal_of_the_agent_pod(mock, std
         admit()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("field", "says"), [("api_server", "was made on before, but"), ("namespace_uid", "another namespace called shop")])
 def test_a_stored_run_is_replayed_only_where_it_was_made(mock, refuse, field, says):
     origin = {"api_server": mock.state["server"], "namespace_uid": "uid-1", field: "before"}
@@ -175,6 +177,7 @@ def test_a_foreign_run_chooses_neither_the_namespace_nor_the_image(mock, refuse)
     assert not mock.calls
 
 
+@pytest.mark.costly
 def test_two_runs_cannot_share_a_namespace(mock):
     first = admit("aaa111")
     with pytest.raises(SetupError, match="in use by run aaa111"):
@@ -183,6 +186,7 @@ def test_two_runs_cannot_share_a_namespace(mock):
     assert mock.load()["objects"] == {}
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("age_s", "has_pod", "is_alive"), [(5, False, True), (900, True, True), (900, False, False)])
 def test_the_lock_of_another_machine_lasts_as_long_as_its_run(mock, age_s, has_pod, is_alive):
     data = {"run": "ccc333", "host": "laptop", "since": str(int(time.time()) - age_s)}

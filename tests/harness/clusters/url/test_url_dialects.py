@@ -176,6 +176,7 @@ def test_what_cannot_be_honoured_is_refused_without_the_password(words, says, ca
     assert says in output and "Zq7" not in output
 
 
+@pytest.mark.costly
 def test_any_password_in_a_connection_string_or_jdbc_url_is_read_back_if_escaped_and_never_kept():
     rng = random.Random(39)
     for _ in range(1000):

@@ -40,6 +40,7 @@ def load(*urls, **options):
     return make_target(Plan(find_target_for_url(urls[0]), urls=list(urls), target_options=options))
 
 
+@pytest.mark.costly
 def test_any_password_is_read_back_if_escaped_and_never_kept_if_not():
     rng = random.Random(30)
     for _ in range(2000):

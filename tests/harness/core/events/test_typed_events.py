@@ -67,6 +67,7 @@ def test_only_optional_fields_are_left_out(event, fields):
     assert encode_event(event) == {"time": 0, "event": event.tag, **fields}
 
 
+@pytest.mark.costly
 def test_no_secret_makes_an_event_unfit(tmp_path):
     """Every word of the samples is a secret here, such as the name of a field or a value of an enumeration."""
     register_secrets(re.findall(r'"([^"]*)"', "".join(LINES.values())))

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import PENDING
 from splitbrain.harness.core.generators.choose import Candidate, pick_soonest
@@ -107,6 +109,7 @@ class Listener(gen.Generator):
         return self
 
 
+@pytest.mark.costly
 def test_mix_samples_by_weight_and_is_reproducible():
     one = fs(gen.limit(4000, gen.weighted((3, gen.repeat(a("x"))), (1, gen.repeat(a("y"))), seed=5)), quick)
     assert 2890 < Counter(one)["x"] < 3110  # 3000 ± 4 sigma

@@ -140,6 +140,7 @@ def nest(leaf, wraps):
     return make
 
 
+@pytest.mark.costly
 def test_invariants_hold_under_any_crashes(sample):
     draw = given(
         leaf=LEAVES,

@@ -64,6 +64,7 @@ def test_a_setting_or_a_name_stays_readable(assignment):
     assert not has_written_secret(f"server {value}")
 
 
+@pytest.mark.costly
 def test_generated_keys_are_masked():
     generator = random.Random(1)
     forms = (bytes.hex, lambda key: base64.b64encode(key).decode(), lambda key: base64.urlsafe_b64encode(key).decode())

@@ -86,6 +86,7 @@ def test_memory_estimate_depends_on_kind_of_history(monkeypatch, head, times):
     memory.check_fits_as_arrays(Path("h.jsonl"), GB, head * 9, copies=0)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "command", [["check"], ["explain"], pytest.param(["explain", "--minimize"], marks=pytest.mark.costly), ["convert", "--to", "edn"]]
 )
@@ -104,6 +105,7 @@ def test_every_command_rejects_large_file_and_suggested_prefix_fits(tmp_path, mo
     assert main(["check", str(part)]) == 0
 
 
+@pytest.mark.costly
 def test_error_names_ulimit(tmp_path):
     """The limit is `ulimit -v`, as batch systems set it."""
     path = write_register_history(tmp_path / "h.jsonl", 60_000)

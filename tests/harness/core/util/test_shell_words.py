@@ -36,6 +36,7 @@ def draw_script(rng):
     return "".join(draw_call() + rng.choice(ENDS) for _ in range(rng.randint(0, 2))) + draw_call()
 
 
+@pytest.mark.costly
 def test_random_scripts_give_the_same_calls_as_in_bash(tmp_path):
     (tmp_path / "secret").write_text(SECRET)
     scripts = [draw_script(random.Random(seed)) for seed in range(200)]

@@ -62,6 +62,7 @@ def core_nats(monkeypatch):
     monkeypatch.setattr(nats_preflight, "_inspect_server", AsyncMock(return_value={"server_id": "A"}))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("mounts", [{}, {"/data": "shop_data"}])
 @pytest.mark.parametrize(("cache", "code"), [("", 1), (NO_PERSISTENCE, 0)])
 def test_only_its_settings_make_a_redis_a_cache(add_redis, cache, code, mounts):
@@ -70,12 +71,14 @@ def test_only_its_settings_make_a_redis_a_cache(add_redis, cache, code, mounts):
     assert [row["lost"] for row in read_results()["assessment"]] == [0, 7]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("words", [["--max-loss", "0s"], ["redis"], ["--service", "queue,etcd"]])
 def test_the_user_can_make_its_losses_count(add_redis, words):
     add_redis()
     assert main(["run", *words, *COPY, *ONE_ROW]) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("neighbour", "data_folders", "is_cache"),
     [
@@ -101,6 +104,7 @@ def test_two_caches_do_not_excuse_each_other(other_setting, is_cache):
     assert bool(find_cache_setting(systems[0], Plan(""), Facts(Plan(""), ProjectReport(systems, {})))) is is_cache
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("has_second_system", [False, True])
 @pytest.mark.parametrize(
     ("argv", "facts"),
@@ -156,6 +160,7 @@ def test_a_store_that_has_failed_since_its_start_is_named(project, monkeypatch):
     assert "orders" in read_headline()
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("selection", [COPY, RUNNING])
 @pytest.mark.parametrize("program", ["nats-server", "memcached"])
 def test_a_service_that_stores_nothing_withholds_no_verdict(project, core_nats, program, selection):

@@ -40,12 +40,14 @@ def single_server(project):
     project.fresh_survey = project.fresh_survey._replace(roles={"n1": "primary"})
 
 
+@pytest.mark.costly
 def test_slow_rows_take_no_time_from_the_episodes(project, monkeypatch):
     monkeypatch.setattr(clock, "monotonic", lambda: 100.0 * len(project.setups))
     assert main(["run", *COPY]) == 0
     assert (list_played(project)[-1], project.setups[-1].plan.round_limit) == ("default", defaults.ROUND_LIMIT)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("failure", "follow"), [("primary-stop", True), ("primary-kill", False)])
 @pytest.mark.parametrize("finding", [LOSS, BROKEN])
 def test_only_a_finding_that_they_could_meet_again_stops_them(project, spoiling_stop, failure, follow, finding):
@@ -68,6 +70,7 @@ def test_they_follow_a_full_disk_on_a_fresh_copy(project, outcome):
     assert (list_played(project), list_copies(project)) == (["disk-full", "default"], [1, 2])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "follow"),
     [([], False), (["--nemesis", "-power-cut"], False), (["--nemesis", "assess,default"], True), (["--nemesis", "default"], True)],
@@ -79,6 +82,7 @@ def test_a_single_server_of_a_built_in_system_gets_them_only_by_name(project, si
         assert read_omissions()["episodes"] == episodes.ONLY_THE_PRODUCT
 
 
+@pytest.mark.costly
 def test_a_single_server_with_a_target_of_the_user_gets_them(project, single_server, monkeypatch):
     Path("own.py").write_text("from splitbrain.targets.etcd import Etcd\n\nclass Own(Etcd):\n    name = 'own'\n")
     monkeypatch.setattr(wishes, "implies_default_faults", lambda *_: True)  # as for a system file

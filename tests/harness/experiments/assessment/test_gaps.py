@@ -65,6 +65,7 @@ def run_gaps(project, monkeypatch):
     return decisions
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("selection", [COPY, RUNNING])
 def test_a_store_without_rows_is_a_gap_until_a_line_accepts_it(project, selection):
     add_service(project, "ledger", LEDGER)
@@ -85,6 +86,7 @@ def test_a_line_accepts_only_its_own_gap_and_no_finding(project):
     assert main(["run", *COPY, *ONE_ROW, "--accept", "accept.toml"]) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("words", "code"), [([], 2), (["--without", "ledger"], 0), (["--service", "etcd"], 0), (["etcd"], 0)])
 def test_a_store_that_the_copy_lacks_is_a_gap_unless_the_user_leaves_it_out(project, monkeypatch, words, code):
     describe_copy(monkeypatch, absent_stores={"ledger": "it is left out"})
@@ -134,6 +136,7 @@ def test_a_member_that_has_stalled_is_not_waited_for(project, monkeypatch, at_st
     assert "repeats an error" in read_results()["reason"]
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("words", "code"), [([], 2), (["--without", "etcd4"], 0), (["--without", "web"], 2), (["--service", "etcd"], 0)])
 def test_a_listed_member_without_a_container(project, words, code):
     project.fresh_survey = HEALTHY._replace(absent_members=("etcd4",))
@@ -152,6 +155,7 @@ def test_a_server_that_has_exited_is_no_job(project, monkeypatch, owners, code):
     assert main(["run", *COPY, *ONE_ROW]) == code
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("down_with", "code"), [(("etcd:3", "/data"), 2), (("etcd:3", "/scripts"), 0), (("web", "/data"), 0)])
 def test_a_stopped_member_of_a_running_project(project, down_with, code):
     project.seen["n1"] = replace(project.seen["n1"], image="etcd:3", volumes=("/data", "/scripts"), data_folders=("/data",))
@@ -160,6 +164,7 @@ def test_a_stopped_member_of_a_running_project(project, down_with, code):
     assert main(["run", *RUNNING, *ONE_ROW]) == code
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("selection", [[], ["--service", "etcd,standby"]])
 @pytest.mark.parametrize("down_with", [(), (("etcd:3", "/data"),)])
 def test_a_selected_member_that_is_down_in_a_copy_is_one_gap_named_by_its_service(project, monkeypatch, selection, down_with):
@@ -188,6 +193,7 @@ def test_a_job_may_end_after_the_start_of_the_copy(project, monkeypatch, owners,
     assert main(["run", *COPY, *ONE_ROW]) == code
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "nemesis",
     [
@@ -211,6 +217,7 @@ def test_a_row_that_the_machine_cannot_play_is_a_gap_until_it_is_left_out(projec
     assert imitated_assessment.list_played(project) == [name for name in played if name != "power-cut"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("data_folders", "code"), [({}, 0), ({"n1": ("/data",)}, 2)])
 def test_a_system_without_files_needs_no_disks(project, data_folders, code):
     project.fresh_survey = HEALTHY._replace(data_folders=data_folders)

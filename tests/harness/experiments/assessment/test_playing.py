@@ -59,6 +59,7 @@ def with_cache(project, monkeypatch):
     project.outcomes["redis", "primary-kill"] = LOSS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "played"),
     [
@@ -89,6 +90,7 @@ def test_what_each_command_plays(project, monkeypatch, words, played):
     assert len([path for path in Path("store").iterdir() if path.is_dir() and not path.is_symlink()]) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "words", [pytest.param(COPY, marks=pytest.mark.costly), RUNNING, [*COPY, "--nemesis", "assess,-stop"], [*COPY, "--stop-on-anomaly"]]
 )
@@ -117,6 +119,7 @@ def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     assert episodes.plan.round_limit == defaults.ROUND_LIMIT
 
 
+@pytest.mark.costly
 def test_only_the_episodes_are_traced_and_get_a_fresh_copy_if_that_fails(project, monkeypatch):
     traced = []
 
@@ -162,6 +165,7 @@ def test_a_broken_node_ends_the_run_on_a_running_project(project):
     assert (list_played(project), list(read_omissions())) == (ROWS[:1], ROWS[1:])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("place", "played"), [(COPY, ROWS), (RUNNING, ROWS[:2])])
 def test_a_row_that_leaves_the_system_unhealthy_is_not_valid(project, place, played):
     project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="n1 has no leader")}
@@ -172,6 +176,7 @@ def test_a_row_that_leaves_the_system_unhealthy_is_not_valid(project, place, pla
     assert "n1 has no leader" in row["reasons"][0]["headline"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("place", "broken", "waits"), [(COPY, "two-primaries", 0), (RUNNING, "two-primaries", 1), (COPY, "stale-read", 1)])
 def test_a_copy_that_has_kept_two_primaries_gets_no_further_time(project, monkeypatch, place, broken, waits):
     pauses = []
@@ -188,6 +193,7 @@ def test_a_copy_that_has_kept_two_primaries_gets_no_further_time(project, monkey
     assert (len(pauses), project.started) == (waits, 2 - waits)
 
 
+@pytest.mark.costly
 def test_two_primaries_that_remain_can_be_accepted(project):
     project.outcomes = {"primary-stop": {"valid": False, "counts": {"two-primaries": 1}, "broken": ["two-primaries"]}}
     project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="it has two primaries")}
@@ -218,6 +224,7 @@ def test_the_rows_so_far_survive_a_fresh_copy_that_fails(project):
     assert "disk is full" in read_omissions()["power-cut"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("command", "copies"), [("--name=n1", [1] * len(ROWS)), ("--first", [1, 1, 2, 2, 2, 2])])
 def test_a_new_primary_with_other_settings_gets_a_fresh_copy(project, command, copies):
     for node in NODES:
@@ -266,12 +273,14 @@ def test_an_interruption_keeps_the_finished_rows(project):
     assert (read_results()["valid"], [row["failure"] for row in read_results()["assessment"]]) == ("unknown", ROWS[:2])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("failure", "code", "played"), [("replica-restart", 254, ROWS[:1]), ("primary-kill", 2, ROWS)])
 def test_a_run_without_a_verdict(project, failure, code, played):
     project.outcomes = {failure: None}
     assert (main(["run", *COPY]), list_played(project)) == (code, played)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("words", "is_lacking", "code"), [([], False, 0), (["--require-faults"], False, 2), ([], True, 2)])
 def test_a_fault_that_proves_impossible_gives_no_row(project, words, is_lacking, code):
     lacking = {"faults": {"power": {"possible": False, "lacking": is_lacking, "why": "no loop device"}}}
@@ -280,6 +289,7 @@ def test_a_fault_that_proves_impossible_gives_no_row(project, words, is_lacking,
     assert read_omissions() == {"power-cut": "no loop device"}
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("words", [[], ["--require-faults"]])
 def test_a_copy_without_disks_spends_no_run_on_a_power_cut(project, words):
     project.disks = {"works": False, "why": "no loop device", "mend": "load the module"}
@@ -287,17 +297,20 @@ def test_a_copy_without_disks_spends_no_run_on_a_power_cut(project, words):
     assert (list_played(project), read_omissions()) == (ROWS[:-1], {"power-cut": "no loop device; load the module"})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("words", "code"), [([], 0), (["--max-loss", "1s"], 1), (["redis", *ALONE], 1), (["--service", "cache,etcd"], 1)])
 def test_when_the_losses_of_a_cache_count(project, with_cache, words, code):
     assert main(["run", *COPY, *words]) == code
     assert [(row["service"], row["lost"]) for row in read_results()["assessment"] if row["lost"]] == [("cache", 7)]
 
 
+@pytest.mark.costly
 def test_a_store_with_default_persistence_is_no_cache(project, with_cache):
     project.cache_survey = Survey()
     assert main(["run", *COPY]) == 1
 
 
+@pytest.mark.costly
 def test_each_service_gets_its_rows_and_its_options(project, with_cache):
     main(["run", *COPY, "-o", "wait=1"])
     assert list_played(project) == [*ROWS, *SINGLE_SERVER_ROWS, "default"]
@@ -314,6 +327,7 @@ def test_a_running_project_with_several_services_needs_a_choice(project, with_ca
     assert (main(["run", *RUNNING]), project.setups) == (254, [])
 
 
+@pytest.mark.costly
 def test_an_accepted_finding_hides_no_new_one(project):
     project.outcomes = {"primary-kill": LOSS}
     main(["run", *COPY])
@@ -354,6 +368,7 @@ def test_an_internal_error_costs_no_finding(project, monkeypatch):
     assert "Traceback" in Path("store/latest/crash.txt").read_text()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("source", ["start", "survey"])
 def test_no_secret_is_stored(project, monkeypatch, source):
     secret = "Spruce75xQ"
@@ -374,6 +389,7 @@ def test_an_interruption_counts_even_if_its_run_ends_with_an_error(project, monk
     assert (main(["run", *COPY]), list_played(project), project.started) == (130, ROWS[:1], 1)
 
 
+@pytest.mark.costly
 def test_an_interruption_after_the_last_row_leaves_the_results(project, monkeypatch):
     def finish_folder(*arguments, original=playing.finish_folder):
         signal.raise_signal(signal.SIGINT)
@@ -396,6 +412,7 @@ def test_a_finding_in_the_last_row_does_not_hide_an_unhealthy_system(project, ca
     assert "leaderless" in capsys.readouterr().out
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("words", "outcome", "code"), [([], {}, 0), ([], LOSS, 1), ([], {"valid": "unknown"}, 2), (ALONE, {}, 2)])
 def test_the_episodes_decide_if_the_gate_withholds_every_row(project, words, outcome, code):
     project.fresh_survey = HEALTHY._replace(holds="7 keys", endangered_by=dict.fromkeys(Consequence, "it would lose them"))
@@ -404,6 +421,7 @@ def test_the_episodes_decide_if_the_gate_withholds_every_row(project, words, out
     assert not read_results().get("assessment")
 
 
+@pytest.mark.costly
 def test_a_finding_of_the_episodes_spares_the_other_services(project, with_cache):
     project.cache_survey, project.outcomes = Survey(), {"": LOSS}
     assert main(["run", *COPY]) == 1
@@ -411,6 +429,7 @@ def test_a_finding_of_the_episodes_spares_the_other_services(project, with_cache
     assert "episodes" in read_omissions()
 
 
+@pytest.mark.costly
 def test_the_plan_at_the_top_is_that_of_the_history_beside_it(project, with_cache):
     main(["run", *COPY, "--max-loss", "0s"])
     plan = tomllib.loads(Path("store/latest/plan.toml").read_text())
@@ -425,6 +444,7 @@ def test_the_files_of_a_failed_first_run_are_at_the_top(project):
     assert Path("store/latest/events.jsonl").is_file()
 
 
+@pytest.mark.costly
 def test_a_search_from_a_row_has_time_for_episodes(project, monkeypatch):
     def start_loop(search, *_):
         plans.append(search.plan)
@@ -448,6 +468,7 @@ def test_a_server_that_answers_late_is_not_taken_for_three(project, monkeypatch)
     assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (SINGLE_SERVER_ROWS, 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("program", "code"), [("gunicorn", 1), ("clickhouse-server", 2)])
 def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkeypatch, program, code):
     del project.seen["n2"], project.seen["n3"], project.nodes[1:3]
@@ -456,6 +477,7 @@ def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkey
     assert main(["run", *COPY]) == code
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("words", "faults"),
     [([], ["stop", "kill", "clients", "power"]), (ALONE, ["stop", "kill", "clients", "power"]), (["--nemesis", "none"], [])],
@@ -482,6 +504,7 @@ def test_a_loss_that_may_include_the_set_up_gets_a_fresh_copy(project):
     assert list_copies(project) == [1, 1, 1, 2, 2, 2]
 
 
+@pytest.mark.costly
 def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(project, with_cache, monkeypatch):
     def survey(*_):
         return Survey(trouble="it is stuck") if project.setups and project.started == 1 else project.cache_survey
@@ -491,6 +514,7 @@ def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(projec
     assert list_copies(project) == [1] * len(ROWS) + [2] * len(SINGLE_SERVER_ROWS)
 
 
+@pytest.mark.costly
 def test_the_services_share_the_time_for_episodes(project, with_cache):
     project.cache_survey, project.outcomes = Survey(), {}
     main(["run", *COPY, "--nemesis", "assess,default"])  # one of them is a single server
@@ -521,6 +545,7 @@ def test_a_node_that_stores_nothing_is_no_replica(project):
     assert read_results()["assessed"]["services"][0]["nodes"] == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("other_reason", "code"), [("loss-accepted", 0), ("not-healed", 2)])
 def test_only_real_doubts_about_short_episodes_count(project, capsys, other_reason, code):
     reasons = [Reason(other_reason, "OTHER"), Reason("fault-not-tested", "UNPLAYED")]

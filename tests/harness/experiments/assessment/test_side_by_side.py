@@ -133,6 +133,7 @@ def hang():
     time.sleep(60)
 
 
+@pytest.mark.costly
 def test_each_row_is_played_once_and_shown_in_its_place(lanes, capfd):
     lanes.outcomes = {"primary-kill": LOSS}
     assert main(["run", *THREE]) == 1
@@ -158,6 +159,7 @@ def test_a_copy_with_another_primary_goes_only_to_a_row_in_sequence(lanes, monke
     assert len(set(others)) == len(others) and list_runs(heir)[0]["copy"] in others
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("outcome", [{}, BROKEN])
 def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes, outcome):
     lanes.outcomes = {ROWS[1]: {"broken_containers": {"web": "it has exited"}}} if outcome else {}
@@ -168,6 +170,7 @@ def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes,
         assert [run["failure"] for run in read_journal("run") if run["copy"] == first] == ROWS[:2]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("first_try", "events"),
     [
@@ -193,6 +196,7 @@ def outlast_others():
     await_condition(lambda: read_journal("dismissal"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("jobs", ["1", "2"])
 def test_a_new_address_follows_the_power_cut_on_its_copy(lanes, movable, monkeypatch, jobs):
     send = side_by_side.Lane.send
@@ -215,6 +219,7 @@ def test_a_new_address_follows_the_power_cut_on_its_copy(lanes, movable, monkeyp
     assert len(read_journal("copy")) == int(jobs)
 
 
+@pytest.mark.costly
 def test_a_new_address_gets_another_copy_if_the_power_cut_has_broken_its_own(lanes, movable):
     lanes.outcomes = {"power-cut": BROKEN}
     assert main(["run", *COPY, *ALONE, "--jobs", "2"]) == 1
@@ -229,6 +234,7 @@ def test_a_new_address_follows_only_the_power_cut_of_its_own_service(service, is
     assert order.is_sequel(Part(service, "new-address", ""), Part("db", "power-cut", "")) == is_sequel
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("bound", "code", "runs"), [("max_outage = 1", 0, 2), ("max_count = 1", 1, 1)])
 def test_load_can_excuse_the_outage_of_an_accepted_loss_but_not_its_size(lanes, bound, code, runs):
     Path("accepted.toml").write_text(f'accept."lost-write: primary-kill in shop_n" = {{ reason = "known", {bound} }}')
@@ -236,12 +242,14 @@ def test_load_can_excuse_the_outage_of_an_accepted_loss_but_not_its_size(lanes, 
     assert (main(["run", *THREE, "--accept", "accepted.toml"]), len(list_runs("primary-kill"))) == (code, runs)
 
 
+@pytest.mark.costly
 def test_a_finding_that_recurs_alone_stands(lanes):
     lanes.outcomes, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": [OVERLOAD]}
     assert main(["run", *THREE]) == 1
     assert len(list_runs("primary-kill")) == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "first_try",
     [
@@ -257,6 +265,7 @@ def test_what_load_cannot_explain_stands_without_a_second_try(lanes, first_try):
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("second_try", "broken"), [({}, {"unexpected-exit"}), pytest.param(LOSS, {"unexpected-exit", "lost-write"}, marks=pytest.mark.costly)]
 )
@@ -270,6 +279,7 @@ def test_a_crash_stands_in_a_row_that_is_played_again_for_its_timeout(lanes, cap
     assert "(first try)" in printed.out and "(first try): invalid" in printed.err
 
 
+@pytest.mark.costly
 def test_a_timeout_without_an_overload_stands_beside_an_excused_figure(lanes):
     lanes.first_try = {"primary-kill": {"valid": False, "broken": ["outage-too-long", "not-recovered"]}}
     assert (main(["run", *THREE]), read_results()["broken"]) == (1, ["not-recovered"])
@@ -284,11 +294,13 @@ def test_what_the_run_of_a_dead_lane_has_seen_stands(lanes, monkeypatch, end_lan
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 2)
 
 
+@pytest.mark.costly
 def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
     lanes.events = {"primary-kill": [SETTLE, OVERLOAD]}
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 1)
 
 
+@pytest.mark.costly
 def test_a_lane_that_is_killed_loses_neither_its_row_nor_its_copy(lanes):
     lanes.during = {"primary-kill": lambda: os.kill(os.getpid(), signal.SIGKILL)}
     assert (main(["run", *THREE]), len(read_results()["assessment"])) == (0, len(ROWS))
@@ -307,6 +319,7 @@ def refuse_start():
     raise SetupError("the disk is full")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("change", "why"), [({"start_twin": refuse_start}, "disk is full"), ({"twin_devices": {}}, "loop devices")])
 def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, monkeypatch, capfd, change, why):
     def stop_and_record(period, reason, stop=side_by_side.SideBySide._stop_starting):
@@ -321,6 +334,7 @@ def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, monkeypat
     assert why in capfd.readouterr().err
 
 
+@pytest.mark.costly
 def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
     lanes.start_twin, lanes.company, began = hang, 0, time.monotonic()
     lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) == 2)}
@@ -328,6 +342,7 @@ def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
     assert time.monotonic() - began < 50 and not read_journal("orphan")
 
 
+@pytest.mark.costly
 def test_a_lane_that_misses_its_interruption_still_leaves(lanes):
     def start_deafly():
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
@@ -349,6 +364,7 @@ def test_stop_on_anomaly_lets_the_running_rows_end_and_begins_no_other(lanes):
     assert ([row["failure"] for row in read_results()["assessment"]], list(read_omissions())) == (ROWS[:3], ROWS[3:])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_the_end_of_the_command_ends_all_lanes_and_their_copies(lanes, number):
     def run_command():
@@ -379,6 +395,7 @@ def test_an_error_of_the_command_ends_all_lanes(lanes, monkeypatch):
     assert not read_journal("orphan")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "subnet", "why"), [(["--jobs", "1"], False, ""), (["--keep"], False, "--keep"), (["--jobs", "3"], True, "fixes a subnet")]
 )
@@ -391,6 +408,7 @@ def test_what_forces_one_row_at_a_time(lanes, monkeypatch, capfd, words, subnet,
     assert why in capfd.readouterr().err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_measurable", [True, False])
 def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monkeypatch, is_measurable):
     monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 2)
@@ -400,6 +418,7 @@ def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monke
     assert len(read_journal("copy")) == (2 if is_measurable else 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("fits", "free_gb", "events", "copies"), [(True, 64, [], 3), (False, 64, [], 2), (True, 1, [], 2), (True, 64, [OVERLOAD], 2)]
 )

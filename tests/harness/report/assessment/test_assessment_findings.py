@@ -46,6 +46,7 @@ def read_what(finding):
     return " ".join(dict(finding.parts)[WHAT_LABEL])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("lost", [(5, 9), (0, 4), (0, 99)])
 def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=lost)
@@ -61,6 +62,7 @@ def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     assert cells["outage"] != "0 s"
 
 
+@pytest.mark.costly
 def test_one_cause_is_one_finding_and_the_worst_comes_first(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(4, 5), down_s=8)
     assessment.play("primary-kill", lost=(5, 6)).play("primary-isolation", lost=(5, 9))
@@ -111,6 +113,7 @@ def test_a_valid_row_with_two_primaries_does_not_look_harmless(tmp_path, until_s
     assert all("primaries" in " ".join(format_table(results, width)) for width in (58, 78, 118))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("columns", [80, 120])
 def test_a_bad_table_fits_one_screen(tmp_path, columns):
     assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=(5, 9)).play("primary-kill", lost=(4, 5), down_s=3)
@@ -127,6 +130,7 @@ def test_a_bad_table_fits_one_screen(tmp_path, columns):
     assert len(lines) <= 22 and max(map(len, lines)) <= columns - 2
 
 
+@pytest.mark.costly
 def test_a_finding_stays_text(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(4, 5), down_s=8)
     report = make_report(finish(assessment, [Fix(HOSTILE_TEXT, HOSTILE_TEXT, cost=HOSTILE_TEXT)]))

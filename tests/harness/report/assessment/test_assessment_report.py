@@ -45,6 +45,7 @@ def weak(tmp_path_factory):
     return assessment
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("command", ["show", "check", "explain"])
 def test_the_table_comes_first_and_no_finding_hides_another(weak, capsys, command):
     code, out, err = run_cli(capsys, command, weak.folder.parent / "latest")
@@ -94,6 +95,7 @@ def test_the_indices_of_results_refer_to_the_history_beside_them(weak):
         assert (weak.folder / name).read_bytes() == (find_leading_part(weak.folder) / name).read_bytes()
 
 
+@pytest.mark.costly
 def test_commands_that_need_one_history_get_a_part(weak, tmp_path, capsys):
     assert "power-cut" in choose_history_run(weak.folder, "not-recovered").name
     assert run_cli(capsys, "convert", weak.folder, tmp_path / "history.edn")[0] == 0
@@ -105,6 +107,7 @@ def test_healing_covers_every_part(weak):
     assert select_run("latest", weak.folder.parent).run_ids == {"abc123", *(name[-6:] for name in weak.parts)}
 
 
+@pytest.mark.costly
 def test_a_check_applies_its_limits_to_every_part(weak):
     results = sb.check(weak.folder, max_loss="5s", max_outage="2s").results
     assert [row.valid for row in results.assessment] == [True, False, True, False]
@@ -117,6 +120,7 @@ def test_a_limit_on_losses_applies_to_a_cache(tmp_path):
     assert sb.check(cache.folder, max_loss="0s").results.valid is False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("lost", "code"), [((0, 0), 2), ((5, 7), 1)])
 def test_a_killed_command_leaves_its_rows_but_no_pass(tmp_path, capsys, lost, code):
     assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=lost)
@@ -125,6 +129,7 @@ def test_a_killed_command_leaves_its_rows_but_no_pass(tmp_path, capsys, lost, co
     assert find_leading_part(assessment.folder).parent.name == "parts"
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("name", ["../outside", "parts/../../outside", "{store}/outside", "parts/link", "parts/\0"])
 def test_a_part_outside_the_folder_is_not_read(tmp_path, name):
     assessment = SimulatedAssessment(tmp_path).play("replica-restart")
@@ -144,6 +149,7 @@ def test_stored_results_that_lack_a_part_are_checked_again(weak, tmp_path, capsy
     assert (code, err) == (1, "") and LOG_LINE in out
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("no_takeover", "harm", "said"),
     [
@@ -267,6 +273,7 @@ def test_a_risk_that_no_row_provokes_is_said_once(tmp_path):
     assert make_report(results).format_run().count("Set noeviction") == 1
 
 
+@pytest.mark.costly
 def test_the_headline_names_what_the_verdict_assumes_of_clients(tmp_path):
     assessment = SimulatedAssessment(tmp_path)
     for failure in ("replica-restart", "power-cut"):

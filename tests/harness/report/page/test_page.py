@@ -57,6 +57,7 @@ def test_markdown_report_escapes_data(folder):
     assert re.findall(r"<(?:script|img|a|em)\b[^>]*>", shown) == [] and "\x1b" not in text
 
 
+@pytest.mark.costly
 def test_terminal_output_has_no_escape_sequences_from_data(folder, capsys):
     for arguments in (
         ["check", str(folder)],
@@ -75,6 +76,7 @@ def read_body(folder):
     return ensure_report_page(folder).read_text().partition("<body>")[2].partition("</main>")[0]
 
 
+@pytest.mark.costly
 def test_page_leads_with_the_headline_and_its_picture(tmp_path):
     body = read_body(build_lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run"))
     headline = "10 of 20 acknowledged writes were lost when n1 was partitioned"
@@ -96,11 +98,13 @@ def test_count_of_findings_says_if_it_counts_keys(folder):
     assert re.search(r'<span class="count invalid">\d+ keys?</span>', read_body(folder))
 
 
+@pytest.mark.costly
 def test_cause_is_beside_a_narrow_picture_and_below_a_wide_one(folder, tmp_path):
     assert '<div class="cards beside">' in read_body(folder)
     assert '<div class="cards">' in read_body(build_lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run"))
 
 
+@pytest.mark.costly
 def test_page_without_a_violation_leads_with_what_was_and_was_not_tested(tmp_path):
     body = read_body(build_lossy_set(kept=20).fault("partition", "n1", 12, 18).write(tmp_path / "run"))
     tested, not_tested = body.partition("What was tested")[2].partition('id="timeline"')[0].split("What was not tested")
@@ -108,6 +112,7 @@ def test_page_without_a_violation_leads_with_what_was_and_was_not_tested(tmp_pat
     assert 'id="lead"' not in body and 'id="findings"' not in body
 
 
+@pytest.mark.costly
 def test_page_in_the_layout_of_an_earlier_release_is_written_again(tmp_path):
     folder = build_lossy_set().write(tmp_path / "run")
     ensure_report_page(folder).write_bytes(b"<h1>earlier</h1>")

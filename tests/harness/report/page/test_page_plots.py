@@ -74,6 +74,7 @@ def test_sample_has_the_cited_and_the_failed_operations():
     assert len(chosen) <= 100 and {0, 31, 777, 1233, 1234, 1235, 1999} <= set(chosen)
 
 
+@pytest.mark.costly
 def test_data_in_the_page_does_not_grow_with_a_large_history(monkeypatch):
     for name, limit in (("MAX_UNMERGED_BARS", 50), ("MAX_DETAIL_BARS", 500), ("MAX_DESCRIBED", 100)):
         monkeypatch.setattr(plots, name, limit)
@@ -116,6 +117,7 @@ def link(sources, destinations):
     return [[a, b] for a in sources for b in destinations] + [[b, a] for a in sources for b in destinations]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("kind", "outcome", "value", "labels"),
     [

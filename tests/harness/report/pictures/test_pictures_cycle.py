@@ -180,6 +180,7 @@ def test_every_edge_of_random_histories_connects_the_right_operations(checker, o
     assert kinds <= seen.keys()
 
 
+@pytest.mark.costly
 def test_cycles_of_a_log_connect_sends_and_polls():
     arrows = []
     for seed in range(400):

@@ -105,6 +105,7 @@ def test_any_finding_has_a_timeline_with_errors_and_open_ends():
     assert len(draw(Anomaly("custom", "no operations"), history, results)) == 0
 
 
+@pytest.mark.costly_after(13)
 @pytest.mark.parametrize("name", [*special_purpose.CASES, "set_full"])
 def test_every_finding_of_random_histories_that_cites_operations_has_a_picture(name):
     oracle, drawn = special_purpose.case(name), 0

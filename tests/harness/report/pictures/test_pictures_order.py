@@ -75,6 +75,7 @@ def assert_picture_is_true(picture, returns, step, starts, acted=()):
         assert sum(bar["x"] < x < bar["x"] + bar["width"] and bar["y"] < y < bar["y"] + bar["height"] for bar in bars) >= 1
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("kind", oracle_linearizable.KINDS)
 def test_order_of_a_register_agrees_with_brute_force(kind):
     checker = LinearizableRegister(MODEL.get(kind, "cas-register"), failed_cas="observes" if kind == "observing-cas" else "nothing")

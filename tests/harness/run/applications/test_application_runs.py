@@ -97,6 +97,7 @@ def test_application_is_not_blamed_while_the_database_is_down(tmp_path):
     assert "not-recovered" not in {event["event"] for event in events}
 
 
+@pytest.mark.costly
 def test_outage_over_the_limit_names_that_of_the_database(tmp_path):
     results, _ = run_drill(tmp_path, lambda age_s, _: 0 <= age_s < 14, max_outage="10s")
     assert results.broken == ["outage-too-long"]
@@ -205,6 +206,7 @@ def test_gate_does_not_cut_off_the_application_if_no_node_may_be_isolated():
     assert Consequence.CUTS_CLIENTS in setup.hazards.by_consequence
 
 
+@pytest.mark.costly
 def test_expired_token_is_not_taken_for_a_broken_pool(tmp_path):
     def refuse(age_s, operation):
         if age_s > 1:
@@ -214,6 +216,7 @@ def test_expired_token_is_not_taken_for_a_broken_pool(tmp_path):
     assert results.valid == "unknown"
 
 
+@pytest.mark.costly
 def test_success_without_an_id_is_not_valid(tmp_path):
     def swallow_error(age_s, operation):
         if during_failover(age_s, operation) and operation == "write":

@@ -46,6 +46,7 @@ class Stack:
         return ""
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("loss_s", [pytest.param(0.15, marks=pytest.mark.costly), 2, 100])
 def test_loss_behind_a_cache_is_undecided_on_a_running_project(tmp_path, monkeypatch, loss_s):
     stack = Stack(monkeypatch, loss_s)
@@ -65,6 +66,7 @@ def test_copy_is_restarted_and_its_loss_is_exact(tmp_path, monkeypatch):
     assert not results.at_end[0].undecided
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("restart_wipes", [False, True])
 def test_what_our_restart_destroys_is_not_lost(tmp_path, monkeypatch, restart_wipes):
     stack = Stack(monkeypatch, 0, restart_wipes)
@@ -74,6 +76,7 @@ def test_what_our_restart_destroys_is_not_lost(tmp_path, monkeypatch, restart_wi
     assert any("cache" in warning for warning in results.warnings) is restart_wipes
 
 
+@pytest.mark.costly
 def test_probe_that_reconnects_to_a_former_primary_proves_nothing(tmp_path, monkeypatch):
     write = Client.write
 
@@ -85,6 +88,7 @@ def test_probe_that_reconnects_to_a_former_primary_proves_nothing(tmp_path, monk
     assert run_drill(tmp_path, api_fails)[0].valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("down_s", "is_remarked"), [(5, False), (15, True)])
 def test_outage_that_outlasts_the_database_gets_a_remark(tmp_path, down_s, is_remarked):
     results, _ = run_drill(tmp_path, lambda age_s, _: 0 <= age_s < down_s)
@@ -101,6 +105,7 @@ def test_no_fault_is_injected_if_all_writes_time_out(tmp_path, monkeypatch):
     assert "partition" not in (tmp_path / "history.jsonl").read_text().partition("\n")[2]
 
 
+@pytest.mark.costly
 def test_application_with_a_backlog_is_not_restarted(tmp_path, monkeypatch):
     class Backlogged(Stack):
         def is_gone(self, client, key):

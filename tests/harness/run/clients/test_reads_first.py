@@ -46,6 +46,7 @@ def count_early_reads(ops):
     return [next(count for count, op in enumerate(served) if not is_read(op)) for served in served_after]
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("name", ["register", "set", "list-append", "write-once"])
 def test_reads_come_first_after_every_second_outage(name):
     ops, holds = play(name, OUTAGES)
@@ -58,6 +59,7 @@ def test_reads_come_first_after_every_second_outage(name):
         assert any(end - 250 * MS < time < end for time in writes)
 
 
+@pytest.mark.costly
 def test_a_healthy_system_gets_the_same_load():
     assert play("register", []) == play("register", [], has_gate=False)
 

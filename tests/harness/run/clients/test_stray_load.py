@@ -72,6 +72,7 @@ INNOCENT = {
 }
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("case", INNOCENT)
 def test_other_ways_are_not_reported(case):
     assert not is_reported(**INNOCENT[case])

@@ -65,6 +65,7 @@ def follow(override):
     subprocess.run(["sh", "-c", override.steps_command], check=True, timeout=20)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("folders", [FOLDERS, {"one": "/data", "two": "/data"}], ids=["nested", "equal"])
 @pytest.mark.parametrize("has_new_volume", [False, True])
 def test_each_server_starts_with_its_own_data_and_no_volume_is_lost(folders, has_new_volume):
@@ -103,6 +104,7 @@ def test_nothing_is_stopped_if_a_container_to_be_saved_is_missing(moving):
     assert_ends_before_the_stop(moving)
 
 
+@pytest.mark.costly
 def test_after_going_back_the_steps_do_not_overwrite_what_the_new_volume_has(moving):
     follow(moving)
     for name in FOLDERS:

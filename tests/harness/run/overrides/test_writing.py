@@ -76,6 +76,7 @@ def start(service):
     return Path("arguments").read_text().split()
 
 
+@pytest.mark.costly_after(9)
 @pytest.mark.parametrize(
     "service",
     [

@@ -23,6 +23,7 @@ def set_up_failure(failure, target, roles, fails_over=True, replicas=0, **fields
     return set_up(plan)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     ("target", "roles", "fails_over", "has_replica", "awaits_primary", "has_takeover"),
     [

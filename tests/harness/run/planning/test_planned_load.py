@@ -31,6 +31,7 @@ def test_keys_are_planned_only_if_the_load_adds_none(tmp_path, workload, options
     assert set_up_program(tmp_path, workload, options).target.planned_load.keys == keys
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("wishes", "txn"), [(["workload_options"], True), ([], None)])
 async def test_a_program_that_asks_gets_the_options_when_it_opens(tmp_path, wishes, txn):
     setup = set_up_program(tmp_path, "log", {"txn": "true"}, ["TransactionalLog", *wishes])

@@ -131,6 +131,7 @@ def test_a_run_by_url_needs_consent_and_is_as_gentle_on_loopback(system, capsys,
     assert system.run(system.url, *mode, "--yes") and all(plan.rate == 50 for plan in system.plans)
 
 
+@pytest.mark.costly_after(1)
 @every_command
 @pytest.mark.parametrize("words", ["--compose shop", "postgres --compose shop", "--label shop", "--containers shop"])
 @pytest.mark.parametrize(("answer", "more", "writes"), [("y", [], True), ("", [], False), ("", ["--yes"], True), (None, [], True)])
@@ -167,6 +168,7 @@ def test_unsafe_system_is_refused_even_with_yes(system, capsys, place, mode):
     assert "the replica would stop" in capsys.readouterr().err
 
 
+@pytest.mark.costly_after(1)
 @everywhere
 def test_application_keeps_its_share_of_the_connections(system, capsys, place):
     words, system.answers = [*system.places[place], "--yes"], [Survey(free_connections=6)]
@@ -186,6 +188,7 @@ def test_no_number_of_free_connections_is_used_up(capsys):
                 assert clients >= 2 and free - (clients + 1) * each >= max(2, free / 3)
 
 
+@pytest.mark.costly_after(1)
 @everywhere
 def test_look_shows_the_statements_and_the_reach(system, capsys, place):
     system.answers = [RISK._replace(free_connections=9)]
@@ -224,6 +227,7 @@ def test_refusal_is_put_off_only_if_its_cause_may_be_a_recent_start(system, plac
     assert system.run(*system.places[place], *mode) == waits
 
 
+@pytest.mark.costly
 @in_containers
 @every_command
 @pytest.mark.parametrize("later", [NO_STANDBY, UsageError("the check failed")], ids=["same", "failed"])

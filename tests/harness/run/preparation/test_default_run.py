@@ -65,6 +65,7 @@ def test_a_run_without_a_target_and_its_equivalent_command_play_the_episodes_of_
         assert (other.episodes, other.time_limit_s) == (bare.episodes, defaults.ROUND_LIMIT)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("words", ["--time-limit 30", "--nemesis kill", "--nemesis default,kill", "--schedule default", "etcd", "old.toml"])
 def test_other_runs_keep_their_duration(project, words, tmp_path):
     (tmp_path / "old.toml").write_text('target = "etcd"\nnemesis = ["default"]')
@@ -73,6 +74,7 @@ def test_other_runs_keep_their_duration(project, words, tmp_path):
     assert bool(made.lines) is (words != "etcd")
 
 
+@pytest.mark.costly
 def test_a_replay_lasts_as_long_as_the_episodes_did(project):
     run(project, "--compose shop --nemesis default")
     folder = project.store_run()

@@ -100,6 +100,7 @@ def test_every_fault_in_every_way(project, capsys, fault, ask, again):
         assert project.driver.possible(MECHANISMS)[fault].withheld
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("options", [{"nemesis": ["default"]}, {"nemesis": ["all"]}, {"schedule": "default"}, {"schedule": "mix"}])
 @pytest.mark.parametrize("survey", [IN_MEMORY, Survey(losing={"kill": "fsync is off"}), None], ids=["consequence", "name", "no survey"])
 @pytest.mark.promise(name="data-spared")
@@ -118,6 +119,7 @@ def test_an_empty_system_gets_every_fault_that_it_returns_from(project, capsys):
     assert project.injected == supported - {"maintenance", *DAMAGING} and "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("survey", ["not a survey", Survey(trouble="no leader"), Survey(endangered_by={"kill": "no consequence"})])
 def test_a_survey_that_cannot_tell_permits_nothing_that_reaches_a_server(project, survey):
     project.survey = survey

@@ -58,6 +58,7 @@ def run_suggested_commands(output):
         assert main(shlex.split(command)) == 0, command
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("words", ["--compose shop", "--compose cluster.yaml", "etcd --compose shop", "etcd --compose cluster.yaml"])
 @pytest.mark.parametrize("survey", [Survey(), IN_MEMORY], ids=["empty", "with data"])
 def test_the_only_command_is_an_assessment_with_the_users_limits(project, capsys, words, survey):
@@ -74,6 +75,7 @@ def test_a_time_limit_asks_for_an_ordinary_run(project, capsys):
     assert (project.assessed, [plan.time_limit for plan in project.plans]) == ([], [20])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("command", "exit_code"), [("look", 0), ("run", 254)])
 def test_each_system_of_a_running_project_gets_its_own_assessment(project, capsys, command, exit_code):
     add_redis(project)
@@ -82,6 +84,7 @@ def test_each_system_of_a_running_project_gets_its_own_assessment(project, capsy
     assert (project.assessed, project.plans) == ([["shop_n"], ["jobs"]], [])
 
 
+@pytest.mark.costly
 def test_the_last_command_for_a_copy_assesses_all_of_its_systems(project, capsys):
     add_redis(project)
     assert main(["look", "--compose", "cluster.yaml"]) == 0
@@ -89,6 +92,7 @@ def test_the_last_command_for_a_copy_assesses_all_of_its_systems(project, capsys
     assert [len(services) for services in project.assessed] == [1, 1, 2]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("selection", "shown"), [("cluster.yaml", "jobs"), ("shop", "shop-jobs-1")])
 def test_a_copys_nodes_are_named_as_in_the_file(project, capsys, selection, shown):
     project.seen["n4"] = Container(name="shop-jobs-1", service="jobs", processes=(("redis-server", "*:6379"),), ports=(6379,))

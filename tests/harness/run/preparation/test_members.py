@@ -126,12 +126,14 @@ LATE = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("target", ["", "redis"])
 @pytest.mark.parametrize("late", LATE.values(), ids=LATE)
 def test_a_late_member_is_waited_for(wait, late, target):
     assert wait(lambda age: describe([A], unknown=[late]) if age < 70 else describe([A, B]), target)[1] == 70
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("age_s", "waited_s"), [(0, startup.FORMING_AGE_S), (500, 0)])
 @pytest.mark.parametrize("late", LATE.values(), ids=LATE)
 def test_a_member_that_never_appears_is_reported(wait, late, age_s, waited_s):
@@ -168,6 +170,7 @@ def test_a_client_and_an_independent_server_are_no_members(wait, other, waited_s
     assert wait(lambda _: describe([A], [B]))[1] == 0
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("services", "absent", "waited_s"), [('services = "a"', [], 0), ("", ["b"], startup.FORMING_AGE_S)])
 def test_a_worker_is_no_member_of_a_system_file_that_names_its_services(wait, tmp_path, services, absent, waited_s):
     file = tmp_path / "api.toml"

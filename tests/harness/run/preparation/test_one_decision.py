@@ -114,6 +114,7 @@ def describe(setup):
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("survey", "place"),
     [
@@ -171,6 +172,7 @@ def test_a_late_survey_does_not_replace_the_users_values(project):
     assert (setup.failover_s, setup.plan.time_limit) == (3, defaults.TIME_LIMIT)
 
 
+@pytest.mark.costly
 def test_a_search_composes_nothing_that_the_survey_rules_out(project):
     project.survey = SURVEYS["needs an operator"]._replace(fails_over=False)
     moves = discover_moves(prepare("search", *PLACES["copy"], "--jobs", "1").plan)
@@ -178,6 +180,7 @@ def test_a_search_composes_nothing_that_the_survey_rules_out(project):
     assert not moves.has_elections
 
 
+@pytest.mark.costly
 def test_a_search_on_one_running_node_has_the_episodes_of_one_node(project):
     del project.nodes[1:], project.seen["n2"], project.seen["n3"]
     project.survey = Survey()
@@ -185,6 +188,7 @@ def test_a_search_on_one_running_node_has_the_episodes_of_one_node(project):
     assert discover_moves(prepare("search", "--compose", "shop").plan).episodes == played
 
 
+@pytest.mark.costly
 def test_a_new_search_takes_the_measured_failover_time_and_an_earlier_one_resumes_without_it(project):
     declared_s = prepare("search", "etcd").failover_s
     save_failover_time("etcd", "local", {}, [9.0])
@@ -219,6 +223,7 @@ def test_a_late_survey_that_fails_keeps_the_limits_of_the_first(project, monkeyp
     assert describe(project.survey_late(run.setup, run.decision)) == expected
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("place", PLACES)
 def test_a_search_on_containers_resumes_after_a_measurement(project, place):
     words = ["search", *PLACES[place], "--jobs", "1"]
@@ -229,6 +234,7 @@ def test_a_search_on_containers_resumes_after_a_measurement(project, place):
     assert main(words) == 254
 
 
+@pytest.mark.costly
 def test_a_search_that_did_not_count_the_running_nodes_resumes(project):
     words = ["search", "--compose", "shop", "--nodes", "5", "--name", "earlier"]
     plan = prepare(*words).plan
@@ -244,6 +250,7 @@ def test_a_search_does_not_resume_with_other_clients_from_its_plan_file(project)
     assert main(["search", "mine.toml"]) == 254
 
 
+@pytest.mark.costly
 def test_a_search_resumes_with_the_clients_that_fit_now(project):
     prepare("search", "--compose", "shop")
     project.survey = SURVEYS["few connections"]
@@ -262,6 +269,7 @@ def test_look_does_not_hold_another_systems_option_against_its_command(project, 
     assert shown["decision"]["failover_s"] == prepare(*shlex.split(shown["command"])[1:]).failover_s == 3
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("stated", "expected_s"), [("", 7), ("failover_s = 20\n", 20)])
 def test_the_command_of_look_for_an_application_gets_the_decision_that_it_shows(project, capsys, monkeypatch, stated, expected_s):
     project.survey = Survey(failover_s=7.0)
@@ -281,6 +289,7 @@ def test_look_prints_no_variable_of_a_container(project, capsys):
     assert "hunter2" not in capsys.readouterr().out
 
 
+@pytest.mark.costly
 def test_a_search_stores_its_set_up_without_the_passwords_that_its_copy_has_shown(project):
     prepare("search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2")
     assert read_plan(Path("store/search-mine/plan.toml")).set_up == "./seed ***masked***"
@@ -320,6 +329,7 @@ def test_a_run_records_the_members_that_it_does_not_test():
     assert "etcd4" in events["warning"]["says"]
 
 
+@pytest.mark.costly
 def test_a_run_on_local_nodes_is_prepared_without_the_libraries_for_containers():
     program = "import sys, splitbrain.harness.cli.commands.run_command, splitbrain.harness.run.orchestrator; print(*sys.modules)"
     assert {"docker", "paramiko"}.isdisjoint(subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split())

@@ -100,6 +100,7 @@ def play(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("needs_survivor", [False, True])
 def test_each_node_must_return_from_a_kill_and_from_a_stop(play, needs_survivor):
     evidence, copy = play(needs_survivor=needs_survivor)
@@ -109,6 +110,7 @@ def test_each_node_must_return_from_a_kill_and_from_a_stop(play, needs_survivor)
     assert [call for call, _ in before_first_start].count("kill") == (1 if needs_survivor else 2)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(
     "damage",
     [
@@ -124,6 +126,7 @@ def test_a_node_that_does_not_return_whole_rules_out_restarts(play, damage):
     assert "shop_standby" in evidence.against_restart.split(", ")[-1] and not evidence.against_absence
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("cause", [("pause", "primary"), ("kill", "primary"), ("stop", "standby"), ("start", "primary")])
 @pytest.mark.parametrize(
     "damage",
@@ -150,6 +153,7 @@ def test_a_node_that_exits_without_its_peer_rules_out_partitions_too(play):
     assert "shop_standby" in evidence.against_absence
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("options", [{"primary": {"post_start": [{"command": "tune"}]}}, {"dependents": {"shop_primary": ["shop_app"]}}])
 def test_a_restart_that_skips_a_hook_or_includes_an_application_is_ruled_out(play, options):
     evidence, _ = play(**options)

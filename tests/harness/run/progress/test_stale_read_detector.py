@@ -33,6 +33,7 @@ def random_history(rng, grows):
     return [Op(index, index, *op) for index, op in enumerate(ops)]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("grows", "checker"), [(False, LinearizableRegister), (True, SetFull)])
 def test_every_detected_stale_read_is_confirmed_by_the_checker(grows, checker):
     rng, found = random.Random(3), 0

@@ -95,6 +95,7 @@ def test_waiting_hides_no_loss(tmp_path, target):
     assert (found.on_no_node, found.on_some_nodes) == (3, 0) and verdict.counts["lost-write"] == 3
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("target", [TargetWithDumps, PlainTarget])
 @pytest.mark.parametrize("planned", [{"full_final_wait": True}, {"consistency": "eventual-consistency"}], ids=["explicit", "eventual"])
 def test_wait_outlasts_a_standstill(tmp_path, target, planned):

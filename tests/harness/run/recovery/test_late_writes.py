@@ -17,6 +17,7 @@ def hold_back(until_s):
     return Backlog(lambda number: 0 if number < 10 else until_s)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_late_writes_are_awaited_on_a_single_node(tmp_path, workload):
     run = Run(tmp_path, workload, hold_back(25))
@@ -32,6 +33,7 @@ def test_nothing_is_awaited_if_nothing_is_missing(tmp_path, workload):
     assert run.took_s < 6 and not run.list_events("final-reads")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_a_backlog_that_outlasts_the_wait_is_in_doubt(tmp_path, workload):
     run = Run(tmp_path, workload, Backlog(lambda number: number), final_wait=10)
@@ -43,6 +45,7 @@ def test_batches_count_as_arriving_between_two_of_them(tmp_path):
     assert Run(tmp_path, "set", Backlog(lambda number: number // 10 * 13)).list_events(DOUBT)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workload", ["set", "write-once"])
 def test_a_backlog_hides_no_dropped_write(tmp_path, workload):
     run = Run(tmp_path, workload, Backlog(lambda number: math.inf if number in (3, 20) else number / 8))
@@ -88,6 +91,7 @@ def test_a_consumer_that_starts_slowly_is_kept(tmp_path):
     assert 12 < run.took_s < 20 and run.check().valid is True
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("final_wait", "doubts"), [(30, ["incomplete-read"]), (120, [])])
 def test_an_open_transaction_may_hide_records_but_not_forever(tmp_path, final_wait, doubts):
     class Transactional(Client):
@@ -111,18 +115,21 @@ def misroute(from_s, until_s):
     return Misrouted
 
 
+@pytest.mark.costly
 def test_recovery_waits_until_a_new_client_finds_the_primary(tmp_path):
     run = Run(tmp_path, "set", Backlog(), misroute(1.8, 25), nodes=3, faults=PARTITION)
     assert next(event["time"] for event in run.list_events("phase") if event["phase"] == "settle") >= 25e9
     assert run.check().valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("until_s", "valid"), [(40, False), (math.inf, "unknown")])
 def test_final_reads_outlast_a_late_failover(tmp_path, until_s, valid):
     run = Run(tmp_path, "set", hold_back(math.inf), misroute(4, until_s), nodes=3, faults=PARTITION, consistency="linearizable")
     assert run.check().valid == valid and run.took_s < 75
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("model", ["linearizable", "eventual-consistency", "sequential"])
 def test_a_node_that_never_delivers_its_last_records_is_named(tmp_path, model):
     class Frozen(Client):
@@ -139,6 +146,7 @@ def test_registers_that_still_catch_up_are_not_counted_as_lost(tmp_path):
     assert counts.undecided and not counts.on_no_node and not counts.lost
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("workload", ["set", "write-once", "counter", "total-queue", "log"])
 def test_a_run_that_is_killed_during_the_wait_has_lost_nothing(tmp_path, workload):
     run = Run(tmp_path, workload, hold_back(math.inf), final_wait=10)

@@ -100,6 +100,7 @@ def test_a_line_waits_until_the_nodes_have_recovered(tmp_path, members, seconds)
     assert seconds - 0.1 <= (then.start - first.end) / 1e9 <= seconds + 1.2
 
 
+@pytest.mark.costly
 def test_readiness_can_show_recovery_without_replacing_the_final_wait(tmp_path):
     second = '[[line]]\nwhen = "cut ends"\nafter = "0.6T or recovered"\nfault = "partition"\ntarget = "n3"\n'
     members = {"in_sync": Target.in_sync, "is_current_when_ready": True, "ready_s": 3.0}

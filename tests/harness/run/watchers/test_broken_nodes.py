@@ -86,6 +86,7 @@ async def report_overload(run):
         run.events.emit(Overloaded(since, lacks="CPU"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("line", "limit_s"), [(NOT_EMPTY, 22), ("ERROR: the cluster id is wrong", 42)])
 @pytest.mark.parametrize("node", [pytest.param("n1", marks=pytest.mark.costly), "n2"])
 def test_a_repeating_error_is_reported_with_its_fault_despite_overload(tmp_path, line, limit_s, node):
@@ -116,11 +117,13 @@ SLOW_NODES = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("settings", SLOW_NODES.values(), ids=SLOW_NODES)
 def test_a_slow_node_is_never_called_broken(tmp_path, settings):
     assert run_with_absence(tmp_path, until_s=50, **settings).check("not-recovered").valid is True
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("lines", "process", "was_detected", "valid"),
     [
@@ -147,6 +150,7 @@ def test_overload_does_not_excuse_a_script_that_loops_without_a_server(tmp_path,
     assert [anomaly.witness["line"].endswith(lines[0]) for anomaly in verdict.anomalies] == ([True] if valid is False else [])
 
 
+@pytest.mark.costly
 def test_a_server_that_is_known_only_by_its_port_may_be_running_without_listening(tmp_path):
     async def read_containers():
         return {"n1": Container(name="n1", processes=(("own-store",),))}
@@ -159,6 +163,7 @@ def test_a_server_that_is_known_only_by_its_port_may_be_running_without_listenin
     assert run_with_absence(tmp_path, ["merging segments"], then=attach).check("not-recovered").valid == "unknown"
 
 
+@pytest.mark.costly
 def test_a_silent_node_is_reported_with_the_first_fault_that_it_did_not_survive(tmp_path):
     run = run_with_absence(tmp_path, [], faults=MANY_CUTS, time_limit=8.0)
     first, *later = fault_intervals(run.history)
@@ -171,11 +176,13 @@ def test_no_episode_follows_a_broken_node(tmp_path):
     assert run.check("not-recovered").valid is False and any(NOT_EMPTY in line for line in run.said)
 
 
+@pytest.mark.costly
 def test_episodes_wait_for_a_majority(tmp_path):
     run = run_with_absence(tmp_path, [], 45, ["n1", "n2", "n3"], faults=EPISODE, time_limit=50.0, rate=50.0)
     assert fault_intervals(run.history)[1].start > 45e9
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("absent", "is_excused", "is_ended"), [("n1 n2 n3", False, True), ("n1 n2 n3", True, False), ("n1", False, False)])
 def test_a_schedule_ends_once_the_cluster_is_dead(tmp_path, absent, is_excused, is_ended):
     async def exit_nodes(run):
@@ -198,11 +205,13 @@ def interrupt_at(seconds):
     return interrupt
 
 
+@pytest.mark.costly
 def test_an_interruption_does_not_restart_the_wait_for_recovery(tmp_path):
     [event] = run_with_absence(tmp_path, [], then=interrupt_at(40)).list_events("not-recovered")
     assert 90 < event["time"] / 1e9 < 100
 
 
+@pytest.mark.costly_after(5)
 @pytest.mark.parametrize("workload", ["set", "write-once", "log", "total-queue", "counter"])
 @pytest.mark.parametrize("at_s", [1.5, 3, 4.5, 12])
 def test_an_interrupted_copy_ends_at_once_and_calls_no_late_write_lost(tmp_path, workload, at_s):

@@ -42,6 +42,7 @@ def test_a_huge_line_hides_no_later_one(tmp_path):
     assert [watcher.poll(), watcher.poll()] == [False, True]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("target", "limit", "is_played"),
     [
@@ -59,6 +60,7 @@ def test_only_a_long_run_waits_for_a_snapshot_that_a_follower_could_install(targ
     assert EPISODE not in driver.left_out_episodes
 
 
+@pytest.mark.costly
 def test_the_short_runs_of_a_search_do_not_wait_for_a_snapshot():
     assert EPISODE not in discover_moves(Plan(target="etcd", nemesis=["default"])).episodes
 

@@ -193,6 +193,7 @@ async def test_the_calls_of_a_recovery_exclude_only_the_draining_of_a_queue(worl
     world.watch.list_calls.assert_awaited_once_with("n1", 2)
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize("is_hit", [True, False])
 async def test_the_folder_of_a_local_node_is_kept_only_while_it_is_down(world, monkeypatch, is_hit):
     monkeypatch.setattr(crashing, "archive_folder", MagicMock())
@@ -278,6 +279,7 @@ async def test_an_activity_that_fails_explains_why_its_point_did_not_come(world)
     world.watch.arm.assert_awaited_once_with(crash, "n1")
 
 
+@pytest.mark.costly
 async def test_a_recovery_whose_first_crash_is_missed_or_not_survived_is_not_crashed(world):
     world.is_hit = False
     assert (await world.crash("recovery", "lost", cause=Crash("load", "kill", SYNC))).missed.text() == "it never came"
@@ -416,6 +418,7 @@ async def test_healing_is_finished_even_if_its_task_is_cancelled(world):
     assert world.steps == ["kill n1", "start"]
 
 
+@pytest.mark.costly
 async def test_a_required_fault_without_a_remedy_points_to_kills(world):
     world.plane.mechanisms.return_value = {get_effect("lost"): Mechanism("", works=False, why="no loop")}
     with pytest.raises(SetupError) as raised:

@@ -116,6 +116,7 @@ async def test_a_write_that_was_begun_is_never_run_a_second_time(world):
     assert world.plane.points.release.await_count == 2
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("verdict", "valid"), [(True, "unknown"), (False, False)])
 async def test_a_node_that_accepts_no_write_after_the_crash_does_not_pass(world, verdict, valid):
     world.runner.session.acknowledged, world.accepts_writes, world.verdicts = 1, False, [True, verdict]
@@ -221,6 +222,7 @@ async def test_several_nodes_are_read_only_after_they_have_caught_up(world, monk
     assert world.steps == ["wait", "read", 8, "read", "read"]
 
 
+@pytest.mark.costly
 async def test_a_wipe_kills_before_it_deletes(world):
     world.cluster.become.side_effect = lambda name, target, wiped: world.steps.append(f"wipe {name}" if wiped else "")
     await world.runner.wipe()

@@ -133,6 +133,7 @@ def test_random_jumps(data, seed, max_watches):
         assert state.finish() == [] and read_all(data) == copies[0] and read_all(data.parent / "outside") == outside
 
 
+@pytest.mark.costly
 def test_a_folder_that_becomes_a_link_during_a_restore_is_not_followed(data):
     (data / "folder").mkdir()
     (data / "folder" / "a").write_text("ours")
@@ -156,6 +157,7 @@ def test_a_folder_that_becomes_a_link_during_a_restore_is_not_followed(data):
     assert (data.parent / "outside" / "a").read_text() == "written by the application"
 
 
+@pytest.mark.costly
 def test_unchanged_files_are_neither_read_nor_written(data):
     for number in range(300):
         (data / str(number)).write_bytes(os.urandom(10_000))
@@ -172,6 +174,7 @@ def test_unchanged_files_are_neither_read_nor_written(data):
         assert count_reads() - before < 1_000_000 and (data / "2").stat().st_ino == inode
 
 
+@pytest.mark.costly
 def test_open_databases_are_restored_only_at_the_end_and_logs_never(data):
     for name in ("index/segments", "server"):
         (data / name).mkdir(parents=True)
@@ -206,6 +209,7 @@ def test_open_databases_are_restored_only_at_the_end_and_logs_never(data):
     assert not os.listdir(data / "index" / "segments") and (data / "web.log").read_text() == "line" and (data / "server" / "table").exists()
 
 
+@pytest.mark.costly
 def test_a_holder_that_cannot_be_restarted_is_refused(data):
     helper = LocalHelper(data)
     with open(data / "ledger", "w"):
@@ -261,6 +265,7 @@ def test_what_is_data_in_a_containers_own_file_system():
     assert list(filter(NOT_DATA.match, data + other)) == other
 
 
+@pytest.mark.costly
 def test_tar_loads_the_complete_copy(data):
     rng = random.Random(0)
     for _ in range(200):
@@ -272,6 +277,7 @@ def test_tar_loads_the_complete_copy(data):
     assert read_all(data) == original
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("way", ["finish", "heal"])
 def test_a_new_container_takes_the_place_of_a_holder(data, way):
     helper = LocalHelper(data)
@@ -300,6 +306,7 @@ def test_the_folder_of_a_server_is_never_written(data, marker):
         assert state.notes == [f"files in web:/data/db are not restored, since {marker} marks it as the folder of a server"]
 
 
+@pytest.mark.costly
 def test_a_server_that_starts_during_the_run_must_be_stopped_first(data):
     with begin(helper := LocalHelper(data)) as state:
         (data / "db").mkdir()
@@ -313,6 +320,7 @@ def test_a_server_that_starts_during_the_run_must_be_stopped_first(data):
         assert state.finish() == [] and not os.listdir(data)
 
 
+@pytest.mark.costly
 def test_a_file_that_cannot_come_back_costs_only_itself(data):
     contents = data.parent / "journal" / "contents"
     for name in "abc":
@@ -326,6 +334,7 @@ def test_a_file_that_cannot_come_back_costs_only_itself(data):
     assert sorted(os.listdir(data)) == ["a", "c"]
 
 
+@pytest.mark.costly
 def test_a_new_log_is_named_and_is_no_loss(data):
     with begin(LocalHelper(data)) as state:
         (data / "new").mkdir()

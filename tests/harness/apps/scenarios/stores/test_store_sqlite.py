@@ -62,6 +62,7 @@ def shop(request, tmp_path):
         assert connection.execute("PRAGMA journal_mode").fetchone() == (request.param.lower(),)
 
 
+@pytest.mark.costly
 def test_changes_and_jumps_equal_the_tables(shop):
     (connection, state, store), rng = shop, random.Random(1)
 
@@ -92,6 +93,7 @@ def test_changes_and_jumps_equal_the_tables(shop):
     assert (store.describe_table("line").key, store.describe_table("line").references) == (("n", "id"), {"id": "item"})
 
 
+@pytest.mark.costly
 def test_only_what_is_committed_is_seen_and_an_open_transaction_stops_a_restore(shop, monkeypatch):
     connection, _, store = shop
     connection.executescript("BEGIN; INSERT INTO item VALUES (1, 1, 'a')")
@@ -107,6 +109,7 @@ def test_only_what_is_committed_is_seen_and_an_open_transaction_stops_a_restore(
     connection.execute("ROLLBACK")
 
 
+@pytest.mark.costly
 def test_the_write_lock_lets_reads_pass_and_ends_by_itself(shop):
     connection, state, store = shop
     begun = time.monotonic()
@@ -117,6 +120,7 @@ def test_the_write_lock_lets_reads_pass_and_ends_by_itself(shop):
     assert time.monotonic() - begun >= 0.3
 
 
+@pytest.mark.costly_after(1)
 def test_changes_of_the_schema_are_named_and_undone(shop):
     connection, state, store = shop
     before = list(connection.iterdump())
@@ -127,6 +131,7 @@ def test_changes_of_the_schema_are_named_and_undone(shop):
     assert list(connection.iterdump()) == before
 
 
+@pytest.mark.costly
 def test_the_rows_of_a_spatial_index_are_compared(shop):
     connection, _, store = shop
     connection.execute("CREATE VIRTUAL TABLE booked USING rtree(id, first_day, last_day)")
@@ -137,6 +142,7 @@ def test_the_rows_of_a_spatial_index_are_compared(shop):
     assert not store.unseen
 
 
+@pytest.mark.costly
 def test_a_large_file_is_left_out_and_a_removed_one_is_not_created(tmp_path, monkeypatch):
     with contextlib.closing(sqlite3.connect(tmp_path / "app.db")) as connection:
         connection.executescript(SCHEMA)
@@ -150,6 +156,7 @@ def test_a_large_file_is_left_out_and_a_removed_one_is_not_created(tmp_path, mon
         assert not state.stores and list(state.left_out) == ["0/moved.db"]
 
 
+@pytest.mark.costly
 def test_a_change_of_letter_case_is_seen_whatever_the_collation(shop):
     connection, _, store = shop
     connection.execute("INSERT INTO item VALUES (1, 1, 'a')")
@@ -158,6 +165,7 @@ def test_a_change_of_letter_case_is_seen_whatever_the_collation(shop):
     assert [change.after["note"] for change in store.take_changes()] == ["A"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "schema",
     [

@@ -4,6 +4,7 @@ import json
 import socket
 import struct
 
+import pytest
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
@@ -74,6 +75,7 @@ def test_devices_are_freed_with_another_versions_helper():
     assert engine.removed == ["sb-r1-disks", "sb-r1-n1-data"]
 
 
+@pytest.mark.costly
 def test_a_volume_that_the_engine_has_miscounted_gets_a_way_out():
     def remove_volume(name):
         raise APIError("refused", explanation=f"remove {name}: volume has active mounts")
@@ -83,12 +85,14 @@ def test_a_volume_that_the_engine_has_miscounted_gets_a_way_out():
     assert "restart" in remove_run(engine, "r1")[1][0]
 
 
+@pytest.mark.costly
 def test_this_versions_helper_is_preferred():
     engine = RecordingEngine(["splitbrain/helper:zzz", helper_tag()], json.dumps({"removed": [], "left": []}))
     docker_volumes.free_disks(engine, "r1")
     assert engine.made[0][0] == helper_tag()
 
 
+@pytest.mark.costly
 def test_devices_that_could_not_be_freed_are_found_again_by_the_next_heal():
     engine = RecordingEngine([], "")
     done, left = remove_run(engine, "r1")

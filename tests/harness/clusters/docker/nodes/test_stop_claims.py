@@ -114,6 +114,7 @@ def test_a_kill_does_not_claim_a_container_that_was_down_already(docker, claims,
     assert restore() == ["db"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("life_s", "running"), [(2, ["db", "app"]), (60, ["db"])], ids=["its start failed", "it had come back"])
 def test_a_claim_holds_until_the_container_has_come_back(docker, claims, restore, life_s, running):
     claims.claim_stops(["app"])
@@ -216,6 +217,7 @@ def test_a_container_whose_last_start_is_about_to_fail_is_not_called_running(doc
     assert "db is still down (it exited with code 1" in change.says
 
 
+@pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("is_in_command", "running"), [(True, ["db", "app"]), (False, ["db"])])
 def test_a_signal_from_outside_is_the_runs_only_during_a_command_of_its_schedule(docker, claims, restore, is_in_command, running):
     cluster = FollowedNodes()

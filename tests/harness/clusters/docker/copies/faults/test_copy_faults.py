@@ -39,6 +39,7 @@ def get_first_fault(project):
     return first.fault, first.target
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedule", ["", "abandoned-primary", "split-in-two"])
 def test_a_bare_run_adds_kills_and_power_cuts_and_has_an_early_blackout(project, schedule):
     project.survey = project.survey._replace(schedule=schedule)
@@ -53,6 +54,7 @@ def test_the_blackout_comes_first_if_a_failover_could_take_all_the_time(project)
     assert project.driver.episodes[0] == "uneven-blackout"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("elections", [False, True])
 def test_the_default_has_an_early_blackout_and_damages_nothing(project, elections, monkeypatch):
     monkeypatch.setattr(Etcd, "elections", elections)
@@ -61,6 +63,7 @@ def test_the_default_has_an_early_blackout_and_damages_nothing(project, election
     assert project.injected.isdisjoint({"bit_flip", "chunks", "truncate", "disk_full", "disk_eio"})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("reason", ["unpromised", "unsuitable", "no disks"])
 def test_without_power_cuts_the_blackout_is_a_kill(project, reason, monkeypatch):
     if reason == "unpromised":

@@ -36,6 +36,7 @@ def copy(original):
         yield copy
 
 
+@pytest.mark.costly
 def test_a_set_up_command_cannot_reach_the_original(copy, original):
     with pytest.raises(SetupError, match=f"port {original.getsockname()[1]}"):
         run_set_up(copy, connect_to(original), 30, threading.Event())
