@@ -19,6 +19,7 @@ from splitbrain.harness.report.assessment.findings import (
     tell_findings,
 )
 from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.harness.report.assessment.quotes import Quote, tell_quotes
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
 from testkit.harness.assessments import SimulatedAssessment
@@ -141,6 +142,11 @@ def test_broken_nodes_have_the_users_names_and_each_of_their_lines_is_quoted_onc
         0,
     ]
     assert "three, two logged: no group" in happened
+
+
+def test_a_line_is_the_same_with_and_without_its_prefix():
+    line = f"{UNSAFE_BOOTSTRAP} It was not the last one to leave the cluster and may not contain all the updates."
+    assert len(tell_quotes([Quote("one", line), Quote("one", line.partition("] ")[2])])) == 1
 
 
 class SplitRun(SimulatedRun):
