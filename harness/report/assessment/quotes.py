@@ -13,7 +13,6 @@ from splitbrain.harness.core.util.node_labels import LOGGED_MARKER, Names, label
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 
 SHAPE_CHARS = 76  # what is left of any template without such a prefix
-MAX_SHAPE_CHARS = 70
 LAST_LINES = re.compile(rf'{LAST_LINE_MARKER}"(?P<last>.*?)"(?:, after "(?P<error>.*)")?$')
 QUOTING_CLAUSE = re.compile(rf'(?:(?: and|; at its last crash it){LOGGED_MARKER}|{LAST_LINE_MARKER}|: it keeps logging ").*', re.DOTALL)
 
@@ -44,7 +43,7 @@ def drop_quote(sentence: str) -> str:
 
 def find_shape(line: str) -> str:
     """Return what is equal in all quotes of a line, however they were shortened."""
-    return make_log_template(quote_text(line)).lstrip("# ")[:MAX_SHAPE_CHARS]  # only some quotes keep the thread and the level.removeprefix("# ")[:SHAPE_CHARS]  # a quote may lack the thread and the level
+    return make_log_template(quote_text(line)).removeprefix("# ")[:SHAPE_CHARS]  # a quote may lack the thread and the level
 
 
 def tell_quotes(quotes: Iterable[Quote]) -> list[str]:
