@@ -284,7 +284,7 @@ _EXPORTS = {
         "splitbrain.harness.core.protocols.server_programs",
         "name default_folders data_variable find_config list_config_files",
         internal="images bitnami_apps inner_folder secret_variables starters joining_tools temporary_servers unseen_settings "
-        "outside_managers address_advice step_login read_login_files complete_launch is_joining guess_folders",
+        "outside_managers address_advice rollback_advice step_login read_login_files complete_launch is_joining guess_folders",
     ),
     "Service": _Export("splitbrain.harness.core.protocols.recipe", "argv env files user"),
     "SettingsReport": _Export("splitbrain.harness.core.protocols.target_records", "caveats assumptions overrides"),

@@ -56,10 +56,15 @@ def _add_facts(evidence: Evidence, results: Results) -> None:
 def _add_fixes(evidence: Evidence, results: Results) -> None:
     results.fixes = select_fixes(evidence.case, results)
     add_volume_fixes(evidence.events, results)
-    explain_loss_after_failover(evidence.case, _read_own_plan(evidence).target, results)
     add_address_fixes(evidence.events, results)
-    add_proxy_start_fixes(evidence.case, _read_own_plan(evidence).failure, results)
     add_subnet_fix(evidence.case.context, results)
+
+
+def _add_restart_fixes(evidence: Evidence, results: Results) -> None:
+    if results.valid is False:
+        plan = _read_own_plan(evidence)
+        explain_loss_after_failover(evidence.case, plan.target, results)
+        add_proxy_start_fixes(evidence.case, plan.failure, results)
 
 
 def _add_restarts(evidence: Evidence, results: Results) -> None:
@@ -87,6 +92,7 @@ EXPLANATIONS = [
         "the comparison with the database", lambda evidence, results: explain_application(evidence.case.history, evidence.events, results)
     ),
     Explanation("the search for a fix", _add_fixes),
+    Explanation("the search for a fix of a restart", _add_restart_fixes),
     Explanation("the advice on failovers", lambda evidence, results: add_failover_advice(evidence.case, _read_own_plan(evidence), results)),
     Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
     Explanation("the comparison with the restart policies", _add_restarts),

@@ -217,23 +217,24 @@ def test_a_call_past_its_deadline_is_abandoned_and_touches_nothing(tmp_path, cls
 
 @BOTH_CLIENT_KINDS
 def test_an_op_whose_client_never_opened_certainly_had_no_effect(tmp_path, cls):
-    sent, opens = [], []
+    sent, opens, has_timed_out = [], [], threading.Event()
 
     class Hanging(cls):
         def open(self):
             opens.append(1)
             if len(opens) > 1:
+                has_timed_out.set()
                 return None if self.blocking else asyncio.sleep(0)
             if self.blocking:
-                return time.sleep(0.3)
+                return has_timed_out.wait(10)
             return asyncio.sleep(10)
 
         def do(self, f, value):
             sent.append(value)
             return value if self.blocking else asyncio.sleep(0, value)
 
-    ops = [write(1), gen.sleep(0.3), write(2)]
-    made, done = run_ops(tmp_path, Hanging, [], ops, timeout_s=0.1)
+    ops = [write(1), write(2), gen.sleep(0.3)]  # the sleep lets the first client open, and be closed
+    made, done = run_ops(tmp_path, Hanging, [], ops, timeout_s=0.3)
     assert done == [(0, "fail", 1, "no-client: timeout"), (0, "ok", 2, None)]
     assert sent == [2]  # the first op is not sent even when its connection opens late
     assert [client.closed for client in made] == [1, 1]
