@@ -107,7 +107,9 @@ def _describe_node(event: recovery.NotRecovered, history: History, context: Chec
         message = f"{node} never served again" + (f" after the {witness['after']}" if fault is not None else "")
     else:
         healed_s = max(0.0, event.time / 1e9 - event.waited_s)
-        message = f"{node} did not recover within {event.waited_s:g} s after all faults were healed ({healed_s:.1f} s into the run)"
+        # An exit ends the wait, whose length then says nothing.
+        wait = "" if event.says.startswith(recovery.EXITED) else f" within {event.waited_s:g} s"
+        message = f"{node} did not recover{wait} after all faults were healed ({healed_s:.1f} s into the run)"
         if fault is not None:
             message += f", and had not served since the {witness['after']}"
     return Anomaly("not-recovered", f"{message}: {witness['says']}", witness=witness)

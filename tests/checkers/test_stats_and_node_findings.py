@@ -57,6 +57,12 @@ def test_each_unrecovered_node_is_an_anomaly_with_its_error():
     assert "n1 did not recover within 12.5 s" in verdict.anomalies[0].message
 
 
+def test_a_node_that_has_exited_is_not_said_to_have_run_out_of_time():
+    events = [{"event": "not-recovered", "node": "n1", "waited_s": 0.3, "says": "its service exited with code 1", "time": 1}]
+    (anomaly,) = NotRecovered().check(History([]), CheckContext(events=events)).anomalies
+    assert "exited with code 1" in anomaly.message and "0.3 s" not in anomaly.message
+
+
 def test_a_broken_node_is_not_blamed_on_a_fault_after_which_it_has_served():
     run = SimulatedRun().inject("pause", 3, 4, rejoins={"n1": None}, nodes=["n1"])  # the next fault came before it was seen to serve
     run.inject("stop", 5, 6, rejoins={"n1": 8}, nodes=["n1"]).inject("kill", 12, 14, rejoins={"n1": None}, nodes=["n1"])

@@ -18,7 +18,7 @@ from splitbrain.harness.core.decisions.node_roles import get_non_target_nodes, l
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.events.base import EventSink
-from splitbrain.harness.core.events.recovery import Awaiting, NotRecovered
+from splitbrain.harness.core.events.recovery import EXITED, Awaiting, NotRecovered
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Target
@@ -34,7 +34,7 @@ RESTART_GRACE_S = 15.0  # for the run to start a server again that has given up 
 LAST_TRY_S = 2.0  # the time limit of the extra probe in `find_still_down`
 PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
 ANNOUNCE_AFTER_S, ANNOUNCE_EVERY_S = 2.0, 15.0  # when the user is told which nodes have not recovered yet
-EXITED, RETURNED = "its service exited with code", "`ready` returned"  # these begin replies that a longer wait would not change
+RETURNED = "`ready` returned"  # like EXITED, it begins a reply that a longer wait would not change
 EXITED_HINT = "read that log, and check the service's command and files"
 
 

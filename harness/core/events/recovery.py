@@ -8,6 +8,8 @@ from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.records.absences import Restarts
 from splitbrain.harness.core.verdicts.write_doubts import WriteDoubt
 
+EXITED = "its service exited with code"  # how `NotRecovered.says` begins for a node that no longer runs
+
 
 class FinalWaitResult(msgspec.Struct):
     """The event `final-reads`, and the block `final_reads` of results.json.

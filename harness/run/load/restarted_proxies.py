@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.core.decisions.readiness import EXITED, RETRY_INTERVAL_S, start_ready_timeout
+from splitbrain.harness.core.decisions.readiness import RETRY_INTERVAL_S, start_ready_timeout
 from splitbrain.harness.core.events.base import EventSink
-from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.recovery import EXITED, NotRecovered
 from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util import clock
