@@ -103,7 +103,7 @@ class HostRestart(Fault):
         if not nodes:
             return Outcome("skipped", "no other container is running")
         comebacks = [Comeback(node.label, node.name) for node in running.cluster.nodes if node.name in nodes]
-        step = RestartsMeanwhile(restarter, running, Restarts(int(token), away, bool(proxies), comebacks))
+        step = RestartsMeanwhile(restarter, running, host, Restarts(int(token), away, bool(proxies), comebacks))
         stores = {each.node for each in host.containers.values() if each.is_tested and not each.is_front}
         self._unfinished[token] = list(nodes)
         plane.owe(token, step.finish, leaving=nodes)

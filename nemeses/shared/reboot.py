@@ -143,8 +143,7 @@ class Reboot:
         for name, each in watched.items():
             if not each.is_down:
                 continue
-            may_be_job = not each.has_listened and not self._host.containers[name].is_tested
-            fate = Fate.FINISHED if may_be_job and each.code == 0 else Fate.GAVE_UP
+            fate = Fate.FINISHED if each.is_finished_job(self._host.containers[name]) else Fate.GAVE_UP
             self._absent[name] = Absentee(fate, each.code, each.policy, self._list_awaited(name, seen))
 
     def _has_lost_needed(self) -> bool:

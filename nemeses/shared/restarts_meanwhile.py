@@ -44,8 +44,8 @@ def choose_one_of_each_kind(
 class RestartsMeanwhile:
     """Call `mark`, `restart` and, once the node is back, `finish`. The last also works alone. `restarts` is filled step by step."""
 
-    def __init__(self, restarter: Restarter, running: Running, restarts: Restarts) -> None:
-        self._restarter, self._running, self.restarts = restarter, running, restarts
+    def __init__(self, restarter: Restarter, running: Running, host: Host, restarts: Restarts) -> None:
+        self._restarter, self._running, self._host, self.restarts = restarter, running, host, restarts
         self._token = str(restarts.of)
         self._markers = {comeback.node: DataMarkers(running.cluster, comeback.node) for comeback in restarts.comebacks}
 
@@ -98,8 +98,12 @@ class RestartsMeanwhile:
 
     async def _await_outcome(self, container: str) -> Condition:
         deadline = Deadline(max(MIN_RETURN_S, start_ready_timeout(self._running.target).limit_s), fixed=True)
+        hosted = self._host.containers.get(container)  # a proxy may have been down already
         while True:
-            condition = _classify((await self._restarter.observe([container]))[container])
+            seen = (await self._restarter.observe([container]))[container]
+            if hosted is not None and seen.is_finished_job(hosted):
+                return "finished"
+            condition = _classify(seen)
             if condition in ("up", "down") or not deadline.left() or self._running.cluster.is_hurried:
                 return condition
             await asyncio.sleep(POLL_INTERVAL_S)

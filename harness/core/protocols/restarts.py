@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from splitbrain.harness.core.records.absences import Restarts
-from splitbrain.harness.core.records.restarts import Boot, Host, RestartPolicy
+from splitbrain.harness.core.records.restarts import Boot, Host, HostedContainer, RestartPolicy
 
 HOST_RESTART_EFFECT, PROCESS_CRASH_EFFECT = "host-restart", "process-crash"
 ONLY_ON_COPY = "it stops the whole project, so it needs a copy: --compose FILE"
@@ -36,6 +36,10 @@ class Sighting(NamedTuple):
     def is_down(self) -> bool:
         """Whether it stays down unless somebody starts it."""
         return not self.is_running and not self.is_restarting
+
+    def is_finished_job(self, container: HostedContainer) -> bool:
+        """Return whether it has ended as a job does that was still running before: without an error, and without ever having a port."""
+        return self.is_down and self.code == 0 and not self.has_listened and not container.is_tested
 
 
 class Restarter(Protocol):

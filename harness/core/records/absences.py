@@ -8,11 +8,11 @@ import msgspec
 
 ERASES_DATA = "erases-data"  # the anomaly
 PROXIES, OTHERS = "proxies", "others"  # the values of the parameter `meanwhile` of `host_restart`
-Condition = Literal["up", "silent", "looping", "down"]
+Condition = Literal["up", "silent", "looping", "down", "finished"]
 
 
 class Comeback(msgspec.Struct, omit_defaults=True):
-    """One restarted container. It is "up" if it listens as before, and "silent" if it runs without that.
+    """One restarted container. It is "up" if it listens as before, and "silent" if it runs without that. A job may have "finished".
 
     meanwhile   its condition while the node was away
     afterwards  its condition once that was back; if it was "down", the run has started it

@@ -37,6 +37,7 @@ def check(folder, down_from_s=BACK_S, log="", policy="always", are_proxies=True,
         ({"down_from_s": STOP_S, "meanwhile": "looping"}, True),  # the store did not serve either
         ({"down_from_s": RESTART_S, "meanwhile": "looping", "are_proxies": False}, True),
         ({"afterwards": "looping", "are_proxies": False}, False),
+        ({"meanwhile": "down", "afterwards": "finished", "are_proxies": False}, True),
         ({"afterwards": "silent", "are_proxies": False}, "unknown"),
         ({"afterwards": "down", "are_proxies": False}, False),
         ({"afterwards": "down", "are_proxies": False, "policy": "no"}, True),
