@@ -127,6 +127,8 @@ def _explain_weak_evidence(claim: Claim, after: SeenRow) -> str:
     before = claim.seen
     if after.row.reasons:
         return _describe_doubt(after)
+    if (via := before.own.tested.get("via")) and via != after.own.tested.get("via"):
+        return f"the load had gone through {via}, and with the fixes it did not; see whether that still serves"
     if claim.symptom.harm is not Harm.LOSS:
         return ""
     if after.row.lost is None:

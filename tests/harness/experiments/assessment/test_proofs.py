@@ -59,6 +59,13 @@ def test_a_chance_loss_that_does_not_recur_is_no_cure():
     assert judge([see(Harm.LOSS, [WAIT], lost=2)], [see()]) == ("unproven", False)
 
 
+@pytest.mark.parametrize(("tested", "outcome"), [({"via": "lb:5000"}, "cured"), ({}, "unproven")])
+def test_a_load_that_goes_around_its_proxy_proves_no_cure(tested, outcome):
+    before, after = see(Harm.OUTAGE, [WAIT]), see()
+    before.own.tested, after.own.tested = {"via": "lb:5000"}, tested
+    assert judge([before], [after]) == (outcome, False)
+
+
 def test_a_fix_is_not_blamed_for_the_lack_of_one_that_was_left_to_the_user():
     assert judge([see(Harm.LOSS, [WAIT, SYNC])], [see(Harm.LOSS)]) == ("not cured", False)
 
