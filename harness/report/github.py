@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.kinds import make_report
@@ -39,16 +39,25 @@ def format_annotation(kind: str, text: str, file: str = "", line: int = 0) -> st
 
 def add_to_summary(all_results: Sequence[Results]) -> None:
     """Append each verdict to the job summary as a code block."""
+    _append_blocks(map(_format_verdict, all_results))
+
+
+def add_text_to_summary(text: str) -> None:
+    """In a job, append what follows a verdict to the summary, as a code block."""
+    if is_github_job():
+        _append_blocks([text.strip("\n").split("\n")])
+
+
+def _format_verdict(results: Results) -> list[str]:
+    return results.error.split("\n") if results.error else [f"{escape_line(results.path)}:", *make_report(results).format_summary()]
+
+
+def _append_blocks(blocks: Iterable[list[str]]) -> None:
     if not (path := os.environ.get("GITHUB_STEP_SUMMARY")):
         return
     try:
         with open(path, "a", encoding="utf-8") as file:
-            for results in all_results:
-                lines = (
-                    results.error.split("\n")
-                    if results.error
-                    else [f"{escape_line(results.path)}:", *make_report(results).format_summary()]
-                )
+            for lines in blocks:
                 file.write("\n".join(["", *format_code_block(lines), ""]))
     except OSError as error:
         print(f"warning: the job summary {path} cannot be written: {error.strerror}", file=sys.stderr)

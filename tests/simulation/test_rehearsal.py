@@ -4,6 +4,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 import splitbrain as sb
 from splitbrain.harness.cli.main import main
@@ -21,7 +22,7 @@ from testkit.simulation.clock import VirtualClock
 from testkit.simulation.cluster import STORE_KEY
 from testkit.simulation.running import RATE, run, write_system
 from testkit.simulation.stores import Store
-from testkit.simulation.target import ASYNCHRONOUS, UNSYNCED
+from testkit.simulation.target import ASYNCHRONOUS, UNSYNCED, SimulatedStore
 
 pytestmark = pytest.mark.costly
 SYNC, WAIT = UNSYNCED.action, ASYNCHRONOUS.action
@@ -67,6 +68,39 @@ def test_a_fix_that_cures_stays_and_the_verdict_too(tmp_path, written, capsys):
     main(["show", str(assessment.folder)])
     assert "cured" in capsys.readouterr().out
     assert "cured" in (assessment.folder / "report.md").read_text()
+
+
+def blame_clients(monkeypatch, is_effective):
+    """Make the wait for replicas a matter of the clients, who ask for it with -o wait=1."""
+
+    async def read_server_risks(_target, _access):
+        return []
+
+    async def read_client_risks(target, _access):
+        return [] if target.opt["wait"] == 1 else [replace(ASYNCHRONOUS, options=("wait=1",))]
+
+    async def set_up(target, site):
+        for shard in site.world.shards:
+            shard._store = replace(shard._store, waits_for_replicas=is_effective and target.opt["wait"] == 1)
+
+    monkeypatch.setattr(SimulatedStore, "options", {"wait": sb.Option(0, "replicas to wait for")})
+    for hook in (read_server_risks, read_client_risks, set_up):
+        monkeypatch.setattr(SimulatedStore, hook.__name__, hook)
+
+
+@pytest.mark.parametrize(("is_effective", "outcome"), [(True, "cured"), (False, "not cured")])
+def test_a_fix_for_clients_is_tried_and_each_report_tells_of_its_withdrawal(tmp_path, monkeypatch, is_effective, outcome):
+    blame_clients(monkeypatch, is_effective)
+    junit, job_summary = tmp_path / "verdict.xml", tmp_path / "summary.md"
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(job_summary))
+    words = ["--nemesis", "assess,default,primary-isolation", "--junit", str(junit)]
+    assessment = run(tmp_path, Store(waits_for_replicas=False), *words)
+    assert read_outcomes(assessment) == {WAIT: (outcome, not is_effective)}
+    assert ("wait=1" in assessment.results.assessed.override.command) == is_effective
+    finding = (assessment.folder / "report.md").read_text().partition("client fix")[2].partition("cost of fix")[0]
+    for text in (finding, junit.read_text(), job_summary.read_text()):
+        assert ("withdrawn" in text) != is_effective
 
 
 def test_a_fix_without_effect_is_withdrawn_and_the_other_stays(tmp_path, written):

@@ -86,15 +86,21 @@ def report_to_ci(timed_results: Sequence[tuple[Results, float]], junit: Path | N
     from splitbrain.harness.report.failures import isolate_failure
 
     if junit is not None:
-        from splitbrain.harness.report.junit import make_test_case_name, write_junit
-
-        with isolate_failure("writing the JUnit file", str(junit)):
-            write_junit(junit, timed_results, make_test_case_name(plan) if plan else "")
+        write_junit_file(timed_results, junit, plan)
     if not as_json and "GITHUB_ACTIONS" in os.environ:
         from splitbrain.harness.report.github import report_to_github
 
         with isolate_failure("reporting to GitHub", ""):
             report_to_github([results for results, _ in timed_results])
+
+
+def write_junit_file(timed_results: Sequence[tuple[Results, float]], junit: Path, plan: Plan | None) -> None:
+    """Write only the JUnit file. A failure costs only a warning."""
+    from splitbrain.harness.report.failures import isolate_failure
+    from splitbrain.harness.report.junit import make_test_case_name, write_junit
+
+    with isolate_failure("writing the JUnit file", str(junit)):
+        write_junit(junit, timed_results, make_test_case_name(plan) if plan else "")
 
 
 def _encode_json_string(text: str) -> bytes:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.cli.commands.assess_command import prepare_assessment_or_run
-from splitbrain.harness.cli.commands.check_command import report_to_ci
+from splitbrain.harness.cli.commands.check_command import report_to_ci, write_junit_file
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import split_urls
@@ -108,12 +108,24 @@ def _assess_and_report(
             return run_end._replace(results=rehearsed)
         return run_end
 
+    start = time.monotonic()
     exit_code = report_run(play, plan, as_json, details, junit, html)
     if not as_json and (results := rehearse_fixes(assessment, discard_copy)) is not None:
-        if html:
-            _write_page(Path(results.path))
-        print(AssessmentReport(results).format_rehearsal(), flush=True)
+        _report_rehearsal(results, time.monotonic() - start, plan, junit, html)
     return exit_code
+
+
+def _report_rehearsal(results: Results, seconds: float, plan: Plan, junit: Path | None, html: bool) -> None:
+    """Bring up to date all that has reported the verdict, since it may offer a fix that is now withdrawn."""
+    from splitbrain.harness.report.github import add_text_to_summary
+
+    if junit is not None and junit.is_file() and not junit.is_symlink():  # /dev/stdout must not get a second document
+        write_junit_file([(results, seconds)], junit, plan)
+    if html:
+        _write_page(Path(results.path))
+    text = AssessmentReport(results).format_rehearsal()
+    add_text_to_summary(text)
+    print(text, flush=True)
 
 
 def warn_about_node_count(plan: Plan) -> None:

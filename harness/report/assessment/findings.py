@@ -19,6 +19,7 @@ from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
 from splitbrain.harness.report.assessment.quotes import find_shape, tell_quotes
+from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
 from splitbrain.harness.report.assessment.rows import get_assessed, list_played
 from splitbrain.harness.report.assessment.symptoms import NO_HARM_YET, Harm, Symptom, list_symptoms
 from splitbrain.harness.report.outline import Part
@@ -32,6 +33,7 @@ NEW_LINES_LABEL, MAX_NEW_LINES = "new in logs", 3
 UNKNOWN_CAUSE = "not known: no setting, answer or log line of this run is a cause that Splitbrain knows"
 UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
 UNKNOWN_COST = "not known"
+WITHDRAWN = ". This was withdrawn after its rehearsal"
 UNKNOWN_ERROR_FIX = "none is known; look whether the original logs this too"
 NOT_PROVOKED = "nothing yet: none of the failures provokes this"
 WARNING_TITLES = {
@@ -235,7 +237,7 @@ def _advise(fixes: Sequence[Fix], override: Override | None) -> Iterator[Part]:
 def _describe_fix(fix: Fix, override: Override | None) -> Iterator[Part]:
     """Yield who must change what, and what that costs."""
     if fix.client:
-        yield CLIENT_FIX_LABEL, [fix.action]
+        yield CLIENT_FIX_LABEL, [f"{fix.action}{WITHDRAWN if fix.action in list_withdrawn(override) else ''}"]
     else:
         yield PROJECT_FIX_LABEL, [f"{fix.action}{locate_action(fix.action, override)}"]
     yield COST_LABEL, [fix.cost or UNKNOWN_COST]  # earlier releases stored some fixes without one
@@ -248,8 +250,8 @@ def locate_action(action: str, override: Override | None) -> str:
     if action in override.applied:
         caution = "; read the caution below before you apply it" if override.cautions else ""
         return f". The generated {override.file} has this{caution}"
-    if override.rehearsal is not None and action in override.rehearsal.list_withdrawn():
-        return ". This was withdrawn after its rehearsal"
+    if action in list_withdrawn(override):
+        return WITHDRAWN
     why = override.unapplied.get(action)
     return f". This is left to you, since {why}" if why else ""
 

@@ -24,6 +24,11 @@ def describe_rehearsal(results: Results) -> Iterator[Part]:
     yield "full evidence", [shlex.join(["splitbrain", "show", os.path.join(results.path, run)]) for run in rehearsal.runs]
 
 
+def list_withdrawn(override: Override | None) -> list[str]:
+    """Return the actions of the fixes that a rehearsal, if there was one, has withdrawn."""
+    return override.rehearsal.list_withdrawn() if override is not None and override.rehearsal is not None else []
+
+
 def _summarize(rehearsal: Rehearsal, override: Override) -> str:
     if not rehearsal.runs:
         return "no fix was tried"

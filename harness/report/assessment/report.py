@@ -17,7 +17,7 @@ from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.chores import list_failing_chores
 from splitbrain.harness.report.assessment.findings import COST_LABEL, FIX_LABELS, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
-from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal
+from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal, list_withdrawn
 from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, get_assessed, list_played, name_row
 from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.failures import isolate_failure, write_files
@@ -120,7 +120,7 @@ class AssessmentReport(RunReport):
         """Return what follows a verdict that was printed before the rehearsal. A withdrawal outdates its advice on the override."""
         override = get_assessed(self.results).override
         parts = list(describe_rehearsal(self.results))
-        if override is not None and override.rehearsal is not None and override.rehearsal.list_withdrawn():
+        if override is not None and list_withdrawn(override):
             parts += remarks.describe_usage(override)
         width = summary.get_output_width()
         return "\n".join(["", *(line for label, text in escape_parts(parts) for line in summary.wrap_paragraph(label, text, width))])
@@ -167,11 +167,13 @@ class AssessmentReport(RunReport):
         if row in get_assessed(self.results).first_tries:
             name += f" {FIRST_TRY}"
         figures = escape_line(f"{name_row(self.results, row)}: {describe_figures(self.results, row)}")
+        advised = {fix.action for fix in (*own.fixes, *row.risks, *row.cures)}
         extra = [
             ("accepted", [finding.accepted for finding in row.findings]),
             ("not accepted", [finding.exceeds for finding in row.findings]),
             ("known risk", [risk.describe() for risk in row.risks]),
             ("cure", [cure.describe() for cure in row.cures]),
+            ("withdrawn", [action for action in list_withdrawn(get_assessed(self.results).override) if action in advised]),
             (remarks.ACCEPT_LABEL, list(remarks.list_accept_lines(self.results, [row]))),
             ("path", [own.path]),
         ]
