@@ -35,8 +35,9 @@ class CopySubnets:
 
     def renew(self) -> SubnetsRenewed:
         """Replace each network that `down` would remove, and whose subnet Docker chooses. The project must have no containers."""
-        networks = self._list_replaceable()
-        former = [subnet for network in networks for subnet in _list_subnets(network)]
+        unpinned = self._list_unpinned()
+        former = [subnet for network in unpinned for subnet in _list_subnets(network)]
+        networks = [network for network in unpinned if not self._is_in_use(network)]
         addresses = self._read_resolver_addresses() if any(network["Containers"] for network in networks) else {}
         for network in networks:
             if network["Containers"]:
@@ -44,14 +45,16 @@ class CopySubnets:
             self._api.remove_network(network["Id"])
         self._create_elsewhere(networks)
         self._move_resolver({network["Name"]: addresses[network["Name"]] for network in networks if network["Containers"]})
-        present = [subnet for network in networks for subnet in _list_subnets(self._api.inspect_network(network["Name"]))]
+        present = [subnet for network in unpinned for subnet in _list_subnets(self._api.inspect_network(network["Name"]))]
         return SubnetsRenewed(former, present)
 
-    def _list_replaceable(self) -> list[Network]:
-        """`down` also leaves a network that another container still uses."""
+    def _list_unpinned(self) -> list[Network]:
         listed = self._api.networks(filters={"label": [f"{RUN}={self._copy.id}", UNPINNED_LABEL]})
-        networks = [self._api.inspect_network(network["Id"]) for network in listed]
-        return [each for each in networks if all(user["Name"] == self._resolver for user in (each["Containers"] or {}).values())]
+        return [self._api.inspect_network(network["Id"]) for network in listed]
+
+    def _is_in_use(self, network: Network) -> bool:
+        """`down` leaves a network that another container still uses."""
+        return any(user["Name"] != self._resolver for user in (network["Containers"] or {}).values())
 
     def _create_elsewhere(self, networks: Sequence[Network]) -> None:
         """Docker chooses the first free subnet, so empty networks hold the former ones meanwhile."""
