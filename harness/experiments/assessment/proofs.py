@@ -21,7 +21,7 @@ from splitbrain.harness.report.assessment.symptoms import Harm, Symptom
 from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.events import read_events
 
-MIN_SURE_LOSS = 5  # a failure that loses this many writes on average loses none in under 1 % of its runs
+MIN_SURE_COUNT = 5  # a failure with this many lost writes or wrong answers on average has none in under 1 % of its runs
 NO_ROW = "no row that failed depends on it"
 TAKEOVER_MECHANISMS = ("failover", "lone-primary", "partition")
 TIMED_HARMS = (Harm.BROKEN_NODE, Harm.OUTAGE)  # an overloaded machine can cause these
@@ -129,13 +129,17 @@ def _explain_weak_evidence(claim: Claim, after: SeenRow) -> str:
         return _describe_doubt(after)
     if (via := before.own.tested.get("via")) and via != after.own.tested.get("via"):
         return f"the load had gone through {via}, and with the fixes it did not; see whether that still serves"
+    if claim.symptom.harm is Harm.WRONG_ANSWERS and claim.symptom.fails:
+        count = sum(finding.count for finding in before.row.findings if finding.type in claim.symptom.types)
+        if count < MIN_SURE_COUNT:
+            return f"it did not recur, but only {format_count(count, 'wrong answer')} had shown it, which is a matter of chance"
     if claim.symptom.harm is not Harm.LOSS:
         return ""
     if after.row.lost is None:
         return "it is not known whether writes were lost"
     if claim.fix.mechanism in TAKEOVER_MECHANISMS and before.row.new_primary and not after.row.new_primary:
         return "the loss came with a failover, and this time there was none"
-    if before.row.lost and before.row.lost < MIN_SURE_LOSS and not has_lost_first_writes(before.own):
+    if before.row.lost and before.row.lost < MIN_SURE_COUNT and not has_lost_first_writes(before.own):
         return f"the loss did not recur, but one of only {format_count(before.row.lost, 'write')} is a matter of chance"
     return ""
 

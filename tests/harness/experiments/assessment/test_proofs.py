@@ -59,6 +59,13 @@ def test_a_chance_loss_that_does_not_recur_is_no_cure():
     assert judge([see(Harm.LOSS, [WAIT], lost=2)], [see()]) == ("unproven", False)
 
 
+@pytest.mark.parametrize(("count", "outcome"), [(2, "unproven"), (20, "cured")])
+def test_a_rare_wrong_answer_that_does_not_recur_is_no_cure(count, outcome):
+    before = see(Harm.WRONG_ANSWERS, [WAIT])
+    before.row.findings[0].count = count
+    assert judge([before], [see()]) == (outcome, False)
+
+
 @pytest.mark.parametrize(("tested", "outcome"), [({"via": "lb:5000"}, "cured"), ({}, "unproven")])
 def test_a_load_that_goes_around_its_proxy_proves_no_cure(tested, outcome):
     before, after = see(Harm.OUTAGE, [WAIT]), see()

@@ -77,9 +77,7 @@ class CopyRecreator:
         if renewed.former:
             self._emit(renewed)
         if kept := sorted(set(renewed.former) & set(renewed.present)):
-            self._emit(
-                Untested(says=f"`up` got the subnet {', '.join(kept)} again, since the Engine had no other, so a new one is untested")
-            )
+            self._emit(Untested(says=f"a new subnet is untested: {', '.join(kept)} was still in use, or the Engine had no other"))
 
     def _stop(self, cancel: threading.Event) -> None:
         events, names = self._containers.events, [node.name for node in self._cluster.nodes]

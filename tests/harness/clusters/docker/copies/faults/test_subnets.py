@@ -74,4 +74,4 @@ def test_a_network_that_another_container_uses_stays(tmp_path):
     api = Api([FIRST, SECOND])
     api.connect_container_to_network("guest", NETWORK)
     renewed, name_servers = renew(api, tmp_path)
-    assert (renewed.former, name_servers) == ([], ["172.18.0.2"])
+    assert (renewed.former, renewed.present, name_servers) == ([FIRST], [FIRST], ["172.18.0.2"])
