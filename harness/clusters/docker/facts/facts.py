@@ -146,7 +146,10 @@ def _find_first_process(inspected: Mapping[str, Any], processes: Mapping[int, tu
 
 
 def _processes(engine: Engine, inspected: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
-    """Return pid (on the Engine's host) -> argv for a container's processes."""
+    """Return pid (on the Engine's host) -> argv for a container's processes, with the main one first.
+
+    The Engine lists them by pid. Once the pids have wrapped around, the lowest may be a health check that has ended a moment later.
+    """
     if not inspected["State"]["Running"]:
         return {}
     ps_args, title = ("hpid,args", "HPID") if engine.is_podman else ("-eo pid,args", "PID")
@@ -155,7 +158,9 @@ def _processes(engine: Engine, inspected: Mapping[str, Any]) -> dict[int, tuple[
     except APIError:  # it has ended, or there is no `ps`
         return {}
     pid_column = listed["Titles"].index(title)
-    return {int(row[pid_column]): _argv(int(row[pid_column]), str(row[1 - pid_column])) for row in listed["Processes"] or ()}
+    commands = {int(row[pid_column]): str(row[1 - pid_column]) for row in listed["Processes"] or ()}
+    main = inspected["State"].get("Pid")
+    return {pid: _argv(pid, commands[pid]) for pid in sorted(commands, key=lambda pid: pid != main)}
 
 
 def _argv(pid: int, text: str) -> tuple[str, ...]:

@@ -14,7 +14,6 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.nemesis import fault_gate
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.settings import registry
-from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_look_command
 from splitbrain.harness.store.plan import Plan
@@ -32,16 +31,15 @@ def project(tmp_path, monkeypatch):
     def provide_copy(plan):
         return contextlib.nullcontext(replace(plan, copy=Copy("1", "sb-1", "cluster.yaml") if plan.compose_files else None))
 
-    def report_run(play, plan, *_):
-        assert isinstance(play.__self__, Assessment)
-        project.assessed.append([service.name for service in play.__self__._record.services])
+    def assess(assessment, plan, *_):
+        project.assessed.append([service.name for service in assessment._record.services])
         project.limits = plan.limits
         return 0
 
     monkeypatch.setattr(facts, "provide_copy", provide_copy)
     monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)
     monkeypatch.setattr(look_command, "probe_possible_faults", lambda *_: None)
-    monkeypatch.setattr(run_command, "report_run", report_run)
+    monkeypatch.setattr(run_command, "_assess_and_report", assess)
     monkeypatch.setattr(run_command, "run_and_report", lambda plan, *_: project.plans.append(plan))
     monkeypatch.setattr(Redis, "survey", lambda *_: Survey())
     return project
