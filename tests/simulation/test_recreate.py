@@ -76,7 +76,7 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 def test_a_cache_needs_no_volume(tmp_path):
     own = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW).get_part("recreate").results
     row = judge_row(Try(Part("cache", "recreate", ""), own, is_cache=True, accepted={})).row
-    assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])
+    assert (format_row_verdict(row, own), row.cures) == ("allowed", [])
 
 
 @pytest.mark.costly

@@ -83,7 +83,8 @@ def test_a_split_brain_is_in_the_table_and_in_the_results(split):
     (row,) = json.loads((assessment.folder / "results.json").read_text())["assessment"]
     assert list_mismatches(part) == []
     assert (row["stale_reads"], row["stale_s"]) == (part.results.staleness.stale, part.results.staleness.max_s)
-    assert f"two primaries for {row['two_primaries_s']:.1f} s, reads {row['stale_s']:.1f} s stale" in assessment.printed
+    figures = f"two primaries for {row['two_primaries_s']:.1f} s; reads were up to {row['stale_s']:.1f} s stale"
+    assert "two primaries" in assessment.printed and figures in " ".join((assessment.folder / "report.md").read_text().split())
     assert [finding["type"] for finding in row["findings"]] == ["lost-write"]
     assert "no read under load" not in (part.folder / "report.md").read_text()
     assert sb.check(part.folder).results.staleness == part.results.staleness

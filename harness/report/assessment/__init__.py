@@ -1,6 +1,7 @@
 """The report of an assessment, which begins with a table of what each ordinary failure cost.
 
 rows.py      the table's cells, and the line that is printed when a row is known
+figures.py   what those cells leave out
 table.py     lays them out for a terminal, with the widths from columns.py
 losses.py    a row's loss, with its total and its span
 headline.py  the verdict in one sentence

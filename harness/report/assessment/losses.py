@@ -1,4 +1,4 @@
-"""Words the loss of a row, always with its total and its span of time."""
+"""Words the loss of a row, with its total and its span of time."""
 
 from __future__ import annotations
 
@@ -12,18 +12,29 @@ NO_LOSS, NO_LOSS_BY_CHANCE = "none", "none this time"
 
 
 def format_loss_cell(row: AssessedRow, own: Results) -> str:
-    """Return the table's cell, as in `578 of 2,100, 3.1 s of writes`."""
+    """Return the table's cell, as in `578 of 2,100`."""
     if row.lost is None:
         return "unknown"
-    partly = sum(counts.on_some_nodes for counts in own.at_end)
-    if not row.lost and partly:
-        return f"some nodes lack {partly:,} of {_count_acknowledged(own):,}"
-    if not row.lost:
-        return NO_LOSS_BY_CHANCE if row.risks else NO_LOSS
-    text = format_share(row, own)
-    if span := format_span(row, own):
-        text += f", {span}"
-    return f"{text}; some nodes lack {partly:,} more" if partly else text
+    if row.lost:
+        return format_share(row, own)
+    if partly := _count_partly_lost(own):
+        return f"some nodes lack {partly:,}"
+    return NO_LOSS_BY_CHANCE if row.risks else NO_LOSS
+
+
+def describe_loss_figures(row: AssessedRow, own: Results) -> list[str]:
+    """Return a clause for each figure of a loss that its cell leaves out."""
+    clauses = []
+    if row.lost and (span := format_span(row, own)):
+        clauses.append(f"the loss spans {span}")
+    if partly := _count_partly_lost(own):
+        clauses.append(f"some nodes lack {partly:,}{' more' if row.lost else ''} of the {_count_acknowledged(own):,} writes")
+    return clauses
+
+
+def _count_partly_lost(own: Results) -> int:
+    """Return how many writes only some of the nodes have."""
+    return sum(counts.on_some_nodes for counts in own.at_end)
 
 
 def format_share(row: AssessedRow, own: Results) -> str:

@@ -23,6 +23,7 @@ from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
 from splitbrain.harness.core.verdicts.fixes import Override
 from splitbrain.harness.report.assessment.chores import describe_accepted_chores, describe_unchecked_chores, list_chore_lines
+from splitbrain.harness.report.assessment.figures import describe_further_figures
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
 from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal
@@ -58,6 +59,11 @@ def describe_method(results: Results) -> Iterator[Part]:
     if ways := sorted({str(own.tested["via"]) for own in results.parts.values() if own.tested.get("via")}):
         place += f", with the load through {' and '.join(ways)}"
     yield "how to read", [f"each failure was caused on purpose and alone{place}; {TIMES_EXPLAINED}"]
+
+
+def describe_figures(results: Results) -> Iterator[Part]:
+    """Yield the figures for which the table has no room."""
+    yield "more figures", _collect(results, lambda row, own: [describe_further_figures(row, own)])
 
 
 def describe_undecided(results: Results) -> Iterator[Part]:

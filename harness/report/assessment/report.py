@@ -56,7 +56,7 @@ class AssessmentReport(RunReport):
                 yield finding.label, [finding.title]
                 yield from finding.parts
 
-        writers = (describe_table, remarks.describe_method, remarks.describe_undecided, describe_findings)
+        writers = (describe_table, remarks.describe_method, remarks.describe_figures, remarks.describe_undecided, describe_findings)
         parts: list[Part] = [(self.results.label, [self.describe_headline()])]
         for describe in (*writers, remarks.describe_scope, remarks.describe_alerts, remarks.describe_advice):
             with isolate_failure("a line of the summary", self.results.path) as failed:

@@ -1,4 +1,7 @@
-"""Words the rows of an assessment: the cells of the table, and the line that is printed when a row is known."""
+"""Words the rows of an assessment: the cells of the table, and the line that is printed when a row is known.
+
+A cell holds one figure or one short phrase. `figures.py` words what that leaves out.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from splitbrain.harness.core.failures import get_expectation, list_failure_names
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdicts.fault_costs import Outage
 from splitbrain.harness.report.assessment.losses import format_loss_cell
 from splitbrain.harness.report.fault_costs import MAX_UNSTATED_PRECISION_S, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
@@ -23,11 +27,12 @@ from splitbrain.harness.store.results import Results
 
 HEADING = ("failure", "outage", "lost writes", "anomalies", "recovered", "verdict")
 UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
-NO_ANOMALY, READS_UNTESTED = "none", "reads untested"
+NOT_TESTED = "not tested"  # the one name of all gaps
+NO_ANOMALY, READS_UNTESTED = "none", NOT_TESTED
 BY_HAND, NOT_TIMED = "by hand", "not timed"
 REPLICAS_DIFFER, STALE_READ = "replicas-differ", "stale-read"
 NAMED_ANOMALIES = {CRASH: "a crash", REPLICAS_DIFFER: "replicas differ"}  # the findings that no figure of the table shows
-DOUBTFUL_RECOVERIES = {UNHEALTHY: "stays unhealthy", "recovery-undecided": "undecided"}  # by the code of the doubt
+DOUBTFUL_RECOVERIES = {UNHEALTHY: "unhealthy", "recovery-undecided": "unknown"}  # by the code of the doubt
 
 
 class TableRow(NamedTuple):
@@ -97,13 +102,13 @@ def describe_broken_nodes(own: Results, shorten: Callable[[str], str] = str) -> 
 
 def describe_absence(part: Part) -> str:
     """Say why a failure has no row."""
-    outcome = "no verdict" if part.folder and part.is_missing else "not played"
+    outcome = "unknown" if part.folder and part.is_missing else NOT_TESTED
     return f"{outcome}: {part.not_played}" if part.not_played else outcome
 
 
 def describe_figures(results: Results, row: AssessedRow) -> str:
     """Return a row's verdict and figures without the table's heading."""
-    return describe_cells(_list_cells(row, results.parts[row.part]))
+    return describe_cells(list_cells(row, results.parts[row.part]))
 
 
 def describe_cells(cells: Sequence[str]) -> str:
@@ -126,8 +131,8 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
     absent.pop(EPISODES, None)
     for failure in dict.fromkeys([*list_failure_names(), *(row.failure for row in played), *absent]):
         for row in (row for row in played if row.failure == failure):
-            cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
-            yield TableRow(escape_line(row.says), cells, choose_style(row), allowed_stale_s=_find_allowed_staleness(row))
+            cells = [escape_line(cell) for cell in list_cells(row, results.parts[row.part])]
+            yield TableRow(escape_line(row.says), cells, choose_style(cells[-1]), allowed_stale_s=_find_allowed_staleness(row))
             reason_above = ""
         if part := absent.get(failure):
             why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
@@ -146,16 +151,12 @@ def _find_allowed_staleness(row: AssessedRow) -> float | None:
 def list_table_cells(results: Results) -> list[list[str]]:
     """Return the rows that were played as unescaped cells, the heading first."""
     rows = [*results.assessment, *get_assessed(results).first_tries]
-    return [list(HEADING), *([name_row(results, row), *_list_cells(row, results.parts[row.part])] for row in rows)]
+    return [list(HEADING), *([name_row(results, row), *list_cells(row, results.parts[row.part])] for row in rows)]
 
 
-def choose_style(row: AssessedRow) -> str:
-    """Return the page's class for a row's verdict."""
-    if row.valid is False:
-        return "invalid"
-    has_cost = row.findings or row.risks or row.left_down or row.cures
-    has_anomaly = has_two_primaries(row) or row.stale_reads
-    return "valid" if row.valid is True and not has_cost and not has_anomaly else "unknown"
+def choose_style(verdict: str) -> str:
+    """Return the page's class for the word in the column `verdict`, so that a word always has the same colour."""
+    return verdict if verdict in ("valid", "invalid") else "unknown"
 
 
 def has_two_primaries(row: AssessedRow) -> bool:
@@ -163,7 +164,8 @@ def has_two_primaries(row: AssessedRow) -> bool:
     return bool(row.two_primaries_s) or row.two_primaries_remain
 
 
-def _list_cells(row: AssessedRow, own: Results) -> list[str]:
+def list_cells(row: AssessedRow, own: Results) -> list[str]:
+    """Return a row's unescaped cells, from the outage to the verdict. `own` are the results of its run."""
     figures = [_format_downtime(row, own), format_loss_cell(row, own), _format_anomalies(row), _format_recovery(row, own)]
     return [*figures, format_row_verdict(row, own)]
 
@@ -178,10 +180,15 @@ def waits_for_end(row: AssessedRow) -> bool:
     return row.down_until_healed and get_expectation(row.failure) is Expectation.RECOVERY
 
 
+def ignores_new_primary(row: AssessedRow) -> bool:
+    """Return whether another node took over, and yet writes resumed only when the old primary was back."""
+    return bool(row.new_primary) and row.down_until_healed and get_expectation(row.failure) is Expectation.TAKEOVER
+
+
 def _format_downtime(row: AssessedRow, own: Results) -> str:
     cost = find_main_cost(own)
     if cost is None or cost.writes is None:
-        return "not measured"
+        return NOT_TIMED
     if row.stays_down:
         return STAYS_DOWN
     outage = cost.writes
@@ -189,34 +196,32 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
         return "split brain"
     if not outage.down_s and row.lost:
         return "writes lost"
-    text = format_seconds(outage.down_s)
+    if outage.ended and waits_for_node(row):
+        return UNTIL_BACK
+    if outage.ended and waits_for_end(row):
+        return WHILE_IT_LASTS
+    return format_outage_cell(outage)
+
+
+def format_outage_cell(outage: Outage) -> str:
+    """Return the length of an outage, or its upper bound if it was not measured well."""
     if not outage.ended:
-        text = f"to the end (over {text})"
-    elif waits_for_node(row):
-        text = UNTIL_BACK
-    elif waits_for_end(row):
-        text = WHILE_IT_LASTS
-    elif outage.precision_s > MAX_UNSTATED_PRECISION_S:
-        text += f" ±{format_seconds(outage.precision_s)}"
-    if outage.keys:
-        text += ", some keys"
-    if outage.others_s >= MAX_UNSTATED_PRECISION_S and not waits_for_node(row) and not waits_for_end(row):
-        text += f", {format_seconds(outage.down_s + outage.others_s)} in all"
-    return text
+        return "did not end"
+    if outage.precision_s > MAX_UNSTATED_PRECISION_S:
+        return f"up to {format_seconds(outage.down_s + outage.precision_s)}"
+    return f"{format_seconds(outage.down_s)} (some keys)" if outage.keys else format_seconds(outage.down_s)
 
 
 def _format_anomalies(row: AssessedRow) -> str:
-    anomalies = []
-    if row.two_primaries_remain:
-        anomalies.append("two primaries to the end")
-    elif row.two_primaries_s:
-        anomalies.append(f"two primaries for {format_brief_time(row.two_primaries_s)}")
-    if row.stale_reads and row.stale_s is not None:
-        anomalies.append(f"reads {format_brief_time(row.stale_s)} stale")
-    anomalies += dict.fromkeys(NAMED_ANOMALIES[finding.type] for finding in row.findings if finding.type in NAMED_ANOMALIES)
-    if anomalies:
-        return ", ".join(anomalies)
-    return READS_UNTESTED if row.stale_reads is None else NO_ANOMALY
+    """Return the worst one."""
+    named = {finding.type for finding in row.findings}
+    if has_two_primaries(row):
+        return "two primaries"
+    if words := next((words for type_, words in NAMED_ANOMALIES.items() if type_ in named), ""):
+        return words
+    if row.stale_reads is None:
+        return READS_UNTESTED
+    return "stale reads" if row.stale_reads else NO_ANOMALY
 
 
 def format_brief_time(seconds: float) -> str:
@@ -225,17 +230,12 @@ def format_brief_time(seconds: float) -> str:
 
 
 def _format_recovery(row: AssessedRow, own: Results) -> str:
-    if len(row.not_recovered) == 1:
-        return f"never: {row.not_recovered[0]}"
-    if row.not_recovered:
-        return f"never: {format_count(len(row.not_recovered), 'node')}"
-    if NOT_RECOVERED in own.broken:
-        return "no"
-    doubt = name_doubtful_recovery(row)
-    if row.left_down:  # the time would count from Splitbrain's start of them
-        return f"{BY_HAND}, then {doubt}" if doubt else BY_HAND
-    if doubt:
+    if row.not_recovered or NOT_RECOVERED in own.broken:
+        return "never"
+    if doubt := name_doubtful_recovery(row):
         return doubt
+    if row.left_down:  # the time would count from Splitbrain's start of them
+        return BY_HAND
     return NOT_TIMED if row.recovered_s is None else format_seconds(row.recovered_s)
 
 
@@ -252,10 +252,10 @@ def format_row_verdict(row: AssessedRow, own: Results) -> str:
     if row.valid is not True:
         return "too short to tell" if lacks_only_time(row) else "unknown"
     if row.findings and all(finding.is_cache_loss for finding in row.findings):
-        return "allowed in a cache"
+        return "allowed"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
-    return "warning" if has_two_primaries(row) or row.left_down or row.cures else "valid"
+    return "warning" if has_two_primaries(row) or row.left_down or row.cures or ignores_new_primary(row) else "valid"
 
 
 def format_seconds(seconds: float) -> str:

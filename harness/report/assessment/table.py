@@ -1,8 +1,9 @@
-"""Lays out the table of an assessment for the terminal, so that it fits one screen."""
+"""Lays out a table of failures for the terminal, in as few lines as its width allows."""
 
 from __future__ import annotations
 
 import textwrap
+from collections import Counter
 from collections.abc import Sequence
 
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -10,6 +11,7 @@ from splitbrain.harness.report.assessment.columns import align_cells, fit_column
 from splitbrain.harness.report.assessment.rows import (
     HEADING,
     NO_ANOMALY,
+    NOT_TESTED,
     READS_UNTESTED,
     TableRow,
     describe_cells,
@@ -19,24 +21,57 @@ from splitbrain.harness.report.assessment.rows import (
     list_table_rows,
 )
 from splitbrain.harness.report.fault_costs import COLUMN_GAP
-from splitbrain.harness.store.assessment import AssessedService
 from splitbrain.harness.store.results import Results
 
 ANOMALIES = HEADING.index("anomalies") - 1  # its place in `TableRow.cells`
 NARROW_GAP = "  "
 MAX_LINES_FOR_COLUMN = 3  # the column of anomalies is kept even if wrapping it makes the table that much longer
-Tables = Sequence[tuple[AssessedService, Sequence[TableRow]]]
+VERDICTS_BY_WEIGHT = ("invalid", "unknown", NOT_TESTED, "warning", "accepted", "allowed")  # any other comes last
+Tables = Sequence[tuple[str, Sequence[TableRow]]]  # rows under their escaped title, which is shown only if there are several
 
 
-def format_table(results: Results, width: int) -> list[str]:
-    """Return the lines of the table. A narrow one has no column for anomalies, and a very narrow one no columns at all."""
-    tables = [(service, list(list_table_rows(results, service))) for service in get_assessed(results).services]
-    if not any(rows for _, rows in tables):
+def format_table(results: Results, width: int, most: int | None = None) -> list[str]:
+    """Return the lines of an assessment's table. `most` is as in `format_rows`."""
+    return format_rows(list_tables(results), width, most)
+
+
+def list_tables(results: Results) -> Tables:
+    """Return the rows of each service."""
+    return [(escape_line(describe_service(each)), list(list_table_rows(results, each))) for each in get_assessed(results).services]
+
+
+def format_rows(tables: Tables, width: int, most: int | None = None) -> list[str]:
+    """Return the lines of any table with these columns. With `most`, only that many of the worst rows are shown, and the others counted."""
+    places = [(number, place) for number, (_, rows) in enumerate(tables) for place in range(len(rows))]
+    if not places:
         return []
-    layouts = [_align(tables, width, gap, has_anomaly_column=True) for gap in (COLUMN_GAP, NARROW_GAP)]
-    whole = min(filter(None, layouts), key=len, default=None)
+    places.sort(key=lambda each: _weigh(tables[each[0]][1][each[1]]))
+    kept = set(places[:most])
+    shown = [(title, [row for place, row in enumerate(rows) if (number, place) in kept]) for number, (title, rows) in enumerate(tables)]
+    lines = _lay_out(shown, width)
+    if hidden := Counter(_get_verdict(tables[number][1][place]) for number, place in places[len(kept) :]):
+        counts = ", ".join(f"{count} {verdict}" for verdict, count in hidden.items())
+        lines += _wrap(f"and {format_count(hidden.total(), 'more failure')}: {counts}", "", width)
+    return lines
+
+
+def _get_verdict(row: TableRow) -> str:
+    return row.cells[-1] if row.cells else row.why.partition(":")[0]
+
+
+def _weigh(row: TableRow) -> int:
+    """Return a key that is lower for a row that matters more."""
+    verdict = _get_verdict(row)
+    return VERDICTS_BY_WEIGHT.index(verdict) if verdict in VERDICTS_BY_WEIGHT else len(VERDICTS_BY_WEIGHT)
+
+
+def _lay_out(tables: Tables, width: int) -> list[str]:
+    """A narrow table has no column for anomalies, and a very narrow one no columns at all. Nor has one in which none was looked for."""
     narrow = _align(tables, width, NARROW_GAP, has_anomaly_column=False)
-    if whole and len(whole) <= len(narrow) + MAX_LINES_FOR_COLUMN:
+    has_anomaly_column = any(row.cells and row.cells[ANOMALIES] != READS_UNTESTED for _, rows in tables for row in rows)
+    layouts = [_align(tables, width, gap, has_anomaly_column) for gap in (COLUMN_GAP, NARROW_GAP)]
+    whole = min(filter(None, layouts), key=len, default=None)
+    if whole and (not narrow or len(whole) <= len(narrow) + MAX_LINES_FOR_COLUMN):
         return whole
     return narrow or _stack(tables, width)
 
@@ -54,18 +89,18 @@ def _align(tables: Tables, width: int, gap: str, has_anomaly_column: bool) -> li
     if not widths:
         return []
     lines = align_cells(heading, widths, gap)
-    for service, rows in tables:
-        lines += _title_service(service, tables, width)
+    for title, rows in tables:
+        lines += _format_title(title, tables, width) if rows else []
         for row in rows:
             says = indent + row.says
             if row.why:
-                lines += _wrap(row.why, says.ljust(widths[0]) + gap, width)
+                *above, beside = align_cells([says], widths[:1], gap)
+                lines += [*above, *_wrap(row.why, beside.ljust(widths[0]) + gap, width)]
                 continue
             lines += align_cells(select(says, row.cells), widths, gap)
             if not has_anomaly_column and _needs_own_line(row):
                 lines += _wrap(row.cells[ANOMALIES], " " * widths[0] + gap, width)
-        if not has_anomaly_column:
-            lines += _wrap(_summarize_stale_reads(rows), indent, width)
+        lines += _wrap(_summarize_stale_reads(rows), indent, width)
     return lines
 
 
@@ -85,16 +120,16 @@ def _stack(tables: Tables, width: int) -> list[str]:
     """Put each row's figures below its failure."""
     indent = "  " if len(tables) > 1 else ""
     lines = []
-    for service, rows in tables:
-        lines += _title_service(service, tables, width)
+    for title, rows in tables:
+        lines += _format_title(title, tables, width) if rows else []
         for row in rows:
             lines += [indent + row.says, *_wrap(row.why or describe_cells(row.cells), indent + "  ", width)]
     return lines
 
 
-def _title_service(service: AssessedService, tables: Tables, width: int) -> list[str]:
+def _format_title(title: str, tables: Tables, width: int) -> list[str]:
     """The headline has already named an only service."""
-    return textwrap.wrap(escape_line(describe_service(service)), width) if len(tables) > 1 else []
+    return textwrap.wrap(title, width) if len(tables) > 1 else []
 
 
 def _wrap(text: str, prefix: str, width: int) -> list[str]:

@@ -32,7 +32,7 @@ def render_assessment(results: Results, check_options: Sequence[str] = ()) -> st
         "no_anomaly": rows.NO_ANOMALY,
         "tables": [(escape_line(rows.describe_service(each)), list(rows.list_table_rows(results, each))) for each in assessed.services],
         "findings": [_prepare_finding(finding) for finding in tell_findings(results)],
-        "scope": escape_parts(remarks.describe_scope(results)),
+        "scope": escape_parts([*remarks.describe_figures(results), *remarks.describe_scope(results)]),
         "alerts": escape_parts([*remarks.describe_undecided(results), *remarks.describe_alerts(results)]),
         "advice": escape_parts(remarks.describe_advice(results)),
         "played": [_prepare_part(results, row, check_options) for row in played],
@@ -64,9 +64,10 @@ def _prepare_part(results: Results, row: AssessedRow, check_options: Sequence[st
     ]
     # Warnings and notes are shown once for all parts.
     summary = [part for part in build_summary_parts(own)[1:] if part[0] not in ("warning", "note")]
+    verdict = rows.format_row_verdict(row, own)
     return {
         "name": escape_line(rows.name_row(results, row)),
-        "verdict": rows.format_row_verdict(row, own),
-        "style": rows.choose_style(row),
+        "verdict": verdict,
+        "style": rows.choose_style(verdict),
         "parts": [("outcome", rows.describe_part(own)), *summary, *escape_parts(commands)],
     }

@@ -56,7 +56,7 @@ def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     first_s, last_s = counts.lost[0].acknowledged_s
     (cells,), (finding,) = read_cells(results), tell_findings(results)
     assert share in cells["lost writes"] and share in read_what(finding) and share in make_report(results).describe_headline()
-    words = cells["lost writes"].split()
+    words = dict(make_report(results).list_parts())["more figures"].split()
     assert float(words[words.index("s") - 1]) == pytest.approx(last_s - first_s, abs=0.3)
     assert ("any age" in read_what(finding)) == (lost[0] == 0)
     assert cells["outage"] != "0 s"
@@ -108,7 +108,7 @@ def test_a_valid_row_with_two_primaries_does_not_look_harmless(tmp_path, until_s
     results = finish(assessment)
     (cells,), (warning,) = read_cells(results), tell_findings(results)
     assert results.valid is True and not warning.fails and "left and right" in read_what(warning)
-    assert cells["verdict"] != "valid" and cells["outage"] != "0 s" and choose_style(results.assessment[0]) != "valid"
+    assert cells["verdict"] != "valid" and cells["outage"] != "0 s" and choose_style(cells["verdict"]) != "valid"
     assert "two primaries" in make_report(results).describe_headline()
     assert all("primaries" in " ".join(format_table(results, width)) for width in (58, 78, 118))
 
@@ -154,4 +154,4 @@ def test_every_declared_fix_has_a_cost():
 def test_the_writes_after_an_erasure_do_not_dilute_its_total(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(0, 5), down_s=8)
     (cells,), lost = read_cells(finish(assessment)), assessment.truly_lost["power-cut"]
-    assert f"{lost} of {lost}," in cells["lost writes"]
+    assert cells["lost writes"] == f"{lost} of {lost}"

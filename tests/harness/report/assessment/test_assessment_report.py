@@ -261,7 +261,8 @@ def test_two_primaries_and_stale_reads_are_in_the_row_and_in_its_results(tmp_pat
     for width in (58, 90, 116, 200):
         lines = format_table(results, width)
         assert max(map(len, lines)) <= width
-        assert {"7.5", "3.2"} <= set(" ".join(lines).split())
+        assert "primaries" in " ".join(lines)
+    assert {"7.5", "3.2"} <= set(dict(make_report(results).list_parts())["more figures"].split())
 
 
 def test_a_risk_that_no_row_provokes_is_said_once(tmp_path):
