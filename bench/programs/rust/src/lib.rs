@@ -1,6 +1,6 @@
 //! Speaks the JSON lines of the target `embedded` for a table with `put` and `items`.
 
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use std::io::BufRead;
 
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;

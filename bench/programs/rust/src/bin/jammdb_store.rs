@@ -1,7 +1,7 @@
 //! jammdb with its default settings.
 
 use jammdb::DB;
-use stores::{serve, Result, Store};
+use stores::{Result, Store, serve};
 
 struct Jammdb(DB);
 
@@ -23,8 +23,7 @@ impl Store for Jammdb {
     fn items(&self) -> Result<Vec<(String, String)>> {
         let transaction = self.0.tx(false)?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let items = transaction.get_bucket("table")?.kv_pairs().map(|pair| (text(pair.key()), text(pair.value()))).collect();
-        Ok(items)
+        Ok(transaction.get_bucket("table")?.kv_pairs().map(|pair| (text(pair.key()), text(pair.value()))).collect())
     }
 }
 

@@ -1,7 +1,7 @@
 //! A control: redb with its default settings.
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-use stores::{serve, Result, Store};
+use stores::{Result, Store, serve};
 
 const TABLE: TableDefinition<&str, &str> = TableDefinition::new("table");
 
