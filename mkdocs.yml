@@ -62,64 +62,50 @@ nav:
       - Overview: index.md
       - getting-started.md
       - guides/platforms.md
-  - Test a cluster:
+  - Test a project:
       - guides/copies.md
-      - guides/assessment.md
+      - concepts/verdicts.md
       - guides/apply-a-fix.md
-      - guides/failover.md
+      - concepts/safety.md
       - guides/schedules.md
-      - guides/compose.md
       - guides/search.md
       - guides/pytest-and-ci.md
-  - Read the result:
-      - concepts/verdicts.md
-      - guides/run-folders.md
-      - guides/shrink.md
       - guides/troubleshooting.md
-      - concepts/safety.md
-      - guides/clean-up.md
-  - Your system:
+  - Systems:
       - systems/index.md
-      - systems/kafka.md
       - guides/any-system.md
-      - guides/any-language.md
       - guides/write-a-target.md
       - extending/index.md
+      - guides/compose.md
+      - guides/kubernetes.md
+      - guides/connection-urls.md
+      - guides/ssh.md
   - Other jobs:
-      - guides/application-failover.md
-      - guides/recording.md
       - guides/applications.md
       - guides/check-a-history.md
       - guides/crash-points.md
       - guides/maelstrom.md
-      - guides/kubernetes.md
-      - guides/ssh.md
-      - guides/connection-urls.md
       - guides/patterns.md
-  - Reference:
-      - reference/commands.md
-      - reference/targets.md
-      - reference/workloads.md
-      - reference/faults.md
-      - concepts/faults.md
-      - reference/guards.md
+  - Evidence: evidence/index.md
+  - Formats:
       - reference/schedules.md
       - reference/system-files.md
-      - concepts/consistency.md
-      - concepts/checkers.md
-      - reference/checkers.md
-      - reference/judging.md
+      - guides/any-language.md
+      - reference/scenarios.md
       - reference/history-formats.md
       - reference/results.md
-      - reference/result-fields.md
-      - reference/patterns.md
-      - reference/python-api.md
-      - reference/stability.md
+      - concepts/consistency.md
       - reference/release-notes.md
-  - Evidence:
-      - evidence/bugs.md
-      - evidence/correctness.md
-      - evidence/speed.md
+  - Reference:
+      - reference/commands.md
+      - reference/failures.md
+      - reference/faults.md
+      - reference/targets.md
+      - reference/workloads.md
+      - reference/checkers.md
+      - reference/patterns.md
+      - reference/result-fields.md
+      - reference/python-api.md
   - Development:
       - development/design.md
       - development/ci.md

@@ -26,42 +26,36 @@ def _read_runs(name: str) -> list[Row]:
 
 
 def format_assessed_projects() -> Iterator[str]:
-    """Yield the totals of the public projects, and the first and latest result of each that had a miss."""
+    """Yield the totals of the public projects, and each whose latest run has a miss."""
     projects = {name: case for name, case in read_cases().items() if case.repository}
     tried = {name: runs for name in projects if (runs := _read_runs(name))}
     first, latest = [runs[0] for runs in tried.values()], [runs[-1] for runs in tried.values()]
     right_at_first, right_now = (sum(run["passed"] for run in runs) for runs in (first, latest))
     yield (
-        f"The table was right and complete for **{right_at_first} of {len(projects)}** projects at the first try, "
-        f"and for **{right_now}** at the latest. Not run: {len(projects) - len(tried)}."
+        f"The table was right and complete for **{right_now} of {len(projects)}** projects. Splitbrain was corrected on them, "
+        f"and got {right_at_first} right without that, so expect less on yours."
     )
     times, load, probed = _format_measures(latest)
-    yield f"In the latest runs, the probe agreed with {probed}. The last row came after {times}, at a load average of {load}."
-    yield f"Of these runs, {sum(run['rows_only'] for run in latest)} omitted the episodes that follow the table."
+    yield f"The probe agreed with {probed}. The last row came after {times}, at a load average of {load}."
     lines = []
     for name, case in projects.items():
         runs = tried.get(name)
         title = f"{case.repository} (held out)" if case.held_out else case.repository
         if not runs:
-            lines.append((title, "not run", "not run"))
-        elif not (runs[0]["passed"] and runs[-1]["passed"]):
-            at_first, now = _format_misses(runs[0]), _format_misses(runs[-1])
-            lines.append((title, at_first, "the same" if now == at_first else now))
-    yield from ("", *format_table("project with a miss | first try | latest", lines))
+            lines.append((title, "not run"))
+        elif not runs[-1]["passed"]:
+            lines.append((title, _format_misses(runs[-1])))
+    yield from ("", *format_table("project | miss", lines))
     if tried:
         yield from format_source(COMMAND, NAME, first + latest)
 
 
 def describe_assessed_projects() -> str:
-    """Return the README's sentences."""
+    """Return the README's sentence."""
     projects = [name for name, case in read_cases().items() if case.repository]
     tried = [runs for name in projects if (runs := _read_runs(name))]
-    right_at_first, right_now = (sum(runs[index]["passed"] for runs in tried) for index in (0, -1))
-    return (
-        f"Of {len(projects)} public Compose projects, with stand-in images, {right_at_first} got a right and complete table at the first "
-        f"try, and {right_now} after fixes (model-labelled). That covers five of the failures; the others were played once, without an "
-        "independent probe. The page names each miss."
-    )
+    right = sum(runs[-1]["passed"] for runs in tried)
+    return f"{right} of {len(projects)} public Compose projects got a right table of five failures (model-labelled), after tuning on them."
 
 
 def format_assessed_examples() -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Generates the blocks of docs/evidence/bugs.md about known anomalies, applications and crash points."""
+"""Generates the blocks of the evidence about known anomalies, applications and crash points."""
 
 from __future__ import annotations
 

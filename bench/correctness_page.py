@@ -1,4 +1,4 @@
-"""Generates the blocks of docs/evidence/correctness.md."""
+"""Generates the blocks of the evidence about correctness."""
 
 from __future__ import annotations
 

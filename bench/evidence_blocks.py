@@ -1,4 +1,4 @@
-"""Reads the stored rows of bench/figures/, and writes generated blocks between their markers in docs/evidence/ and the README."""
+"""Reads the stored rows of bench/figures/, and writes generated blocks between their markers in the evidence and the README."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from typing import Any
 from validation import FIGURES, TOP
 
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
+PAGES = (TOP / "docs/evidence/index.md", TOP / "bench/RESULTS.md")  # the main figures, and the others
+TOP_LINK = "](../../"  # how a generated link begins, if it leads from the manual's page to a file of the repository
 LINE_WIDTH = 160
-MAX_LISTED_COMMITS = 4  # more are shown as a range
 Row = dict[str, Any]
 
 
@@ -56,21 +57,6 @@ def format_names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names) or "none"
 
 
-def format_commits(name: str, rows: Iterable[Row]) -> str:
-    """Return the commits at which these rows of bench/figures/NAME.jsonl were measured, in the order in which they were stored."""
-    used = {row.get("commit") for row in rows}
-    stored = dict.fromkeys(row["commit"] for row in read_rows(name) if row.get("commit"))
-    commits = [commit for commit in stored if commit in used]
-    if not commits:
-        return "not recorded"
-    text = format_names(commits)
-    if len(commits) > MAX_LISTED_COMMITS:
-        text = f"{len(commits)} commits from `{commits[0]}` to `{commits[-1]}`"
-    if not all(used):
-        text += ", and some not recorded"
-    return text
-
-
 def format_source(command: str, name: str, rows: Iterable[Row]) -> tuple[str, str]:
     """Return the paragraph that ends a block: its command, its data file NAME.jsonl, and the commit of the rows that it shows."""
     commits = {row.get("commit") for row in rows}
@@ -93,10 +79,17 @@ def wrap_paragraphs(lines: Iterable[str]) -> Iterator[str]:
 def fill_blocks(blocks: Mapping[str, Iterable[str]]) -> dict[Path, str]:
     """Return the text of each page with the named blocks replaced. Raise LookupError if no page has the markers of one."""
     texts = {name: "\n".join(lines) for name, lines in blocks.items()}
-    pages = {path: path.read_text() for path in [TOP / "README.md", *(TOP / "docs" / "evidence").glob("*.md")]}
+    pages = {path: path.read_text() for path in (TOP / "README.md", *PAGES)}
     if missing := texts.keys() - {name for page in pages.values() for _, name, _ in BLOCK.findall(page)}:
-        raise LookupError(f"no page in docs/evidence/ has the markers for: {', '.join(sorted(missing))}")
-    return {
-        path: BLOCK.sub(lambda match: f"{match[1]}\n{texts[match[2]]}\n\n{match[3]}" if match[2] in texts else match[0], page)
-        for path, page in pages.items()
-    }
+        raise LookupError(f"no page of the evidence has the markers for: {', '.join(sorted(missing))}")
+    return {path: _fill_page(page, texts, depth=len(path.relative_to(TOP).parents) - 1) for path, page in pages.items()}
+
+
+def _fill_page(page: str, texts: Mapping[str, str], depth: int) -> str:
+    """Return a page that is `depth` folders below the top with its blocks replaced."""
+
+    def fill(match: re.Match[str]) -> str:
+        text = texts[match[2]].replace(TOP_LINK, "](" + "../" * depth)
+        return f"{match[1]}\n{text}\n\n{match[3]}"
+
+    return BLOCK.sub(lambda match: fill(match) if match[2] in texts else match[0], page)

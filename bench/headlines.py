@@ -9,31 +9,15 @@ from assessment_page import describe_assessed_projects
 from bugs_page import describe_published
 from evidence_blocks import LINE_WIDTH
 from real_pages import describe_real_bugs
-from validation import TOP
-
-# tests/checkers/test_manifest.py names these recorded histories, and checks the verdicts of all.
-NOTHING_OBSERVED = 2  # UNKNOWN, although their authors say valid
-DISPUTED = 1  # INVALID, although Elle says valid
 
 
 def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list. What has not been measured is left out."""
     headlines = (
-        ("Assessments", "bugs.md#assessments", describe_assessed_projects()),
-        ("Known bugs", "bugs.md#versions-with-a-known-bug", describe_real_bugs()),
-        ("Missed bugs", "bugs.md#known-anomalies", describe_published()),
-        ("Checkers", "correctness.md#checkers", _describe_checkers()),
+        ("Assessments", "assessments", describe_assessed_projects()),
+        ("Known bugs", "bugs-found-and-missed", f"{describe_real_bugs()} {describe_published()}".strip()),
     )
-    for title, page, result in headlines:
+    for title, anchor, result in headlines:
         if result:
-            item = f"- **[{title}](docs/evidence/{page}).** {result}"
+            item = f"- **[{title}](docs/evidence/index.md#{anchor}).** {result}"
             yield from textwrap.wrap(item, LINE_WIDTH, subsequent_indent="  ", break_on_hyphens=False)
-
-
-def _describe_checkers() -> str:
-    recorded = len((TOP / "tests" / "corpora" / "manifest.tsv").read_text().splitlines()) - 1
-    return (
-        f"Of {recorded} histories from other projects, {recorded - NOTHING_OBSERVED - DISPUTED} get their published verdict. "
-        f"The others are published as valid: {NOTHING_OBSERVED} are UNKNOWN because no operation observed anything, and {DISPUTED} is "
-        "INVALID because it reads a value that nobody wrote. The test suite checks this."
-    )

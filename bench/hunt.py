@@ -4,7 +4,7 @@
     ./dev bench hunt --untuned [NAME]... [--seeds 3] [--jobs 1] [--commit REV]
 
 `--runs` is the number of runs per published finding, `--for` the seconds per search, and `--jobs` the number of cases at once. A case
-passes if it gets any verdict. The runs stay in store/, and docs/evidence/bugs.md has the totals.
+passes if it gets any verdict. The runs stay in store/, and docs/evidence/index.md has the totals.
 
 Some cases need programs on PATH: `nats-server-2.10.20` (built from source), `etcd-3.5.16` (Debian 13, which fixes 18089 but not 19179) and
 `postgres-18.4` (conda-forge). `ferry` is bench/projects/patroni, running, after `patronictl edit-config -s synchronous_mode=true`; it uses

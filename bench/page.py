@@ -1,4 +1,4 @@
-"""Writes the generated figures of docs/evidence/ and the README from the rows in bench/figures/. It measures nothing."""
+"""Writes the generated figures of docs/evidence/, RESULTS.md and the README from the rows in bench/figures/. It measures nothing."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ GENERATORS = (
 
 
 def format_evidence() -> dict[str, list[str]]:
-    """Return the lines of each block in docs/evidence/."""
+    """Return the lines of each block in docs/evidence/ and RESULTS.md."""
     return {generate.__name__.removeprefix("format_"): list(wrap_paragraphs(generate())) for generate in GENERATORS}
 
 

@@ -8,7 +8,7 @@ Histories are written to a temporary folder, or to $HISTORIES, where they are ke
 The other tools are executables in the folder $PEERS (default: `peers` beside this project), called as PEERS below shows. Each gets the
 history in its own format, and its verdict must equal ours. If a row's tool is missing, only Splitbrain is measured. The figures are the
 median wall time, and for every tool the peak of its processes' anonymous memory. They are stored in bench/figures/peers.jsonl, from which
-`./dev bench page` writes docs/evidence/speed.md. The exit code is 1 if any verdict is wrong.
+`./dev bench page` writes their table in docs/evidence/index.md. The exit code is 1 if any verdict is wrong.
 """
 
 from __future__ import annotations

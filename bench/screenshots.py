@@ -3,7 +3,7 @@
     ./dev bench screenshots [--all FOLDER] [--stale-read RUN] [--cycle RUN]
     ./dev bench screenshots --assessment RUN    only the picture and the table of `splitbrain run` on examples/patroni
     ./dev bench screenshots --tutorial RUN      the same for the tutorial's Redis, which is examples/power-cut
-    ./dev bench screenshots --failover RUN      only the two pictures of the failover guide's first run
+    ./dev bench screenshots --failover RUN      only the picture of the first run in "Test a failover"
     ./dev bench screenshots --application RUN   only the picture of the broken pool, for the guide to an application's failover
 
 An assessment is checked again first, so a stored one gets today's wording.
@@ -37,7 +37,7 @@ from splitbrain.harness.report.summary import choose_headline_anomaly
 
 TOP = Path(__file__).resolve().parents[1]
 IMAGES = TOP / "docs" / "images"
-PAGES_WITH_TABLES = (TOP / "README.md", TOP / "docs" / "getting-started.md")
+PAGES_WITH_TABLES = (TOP / "README.md", TOP / "docs" / "getting-started.md", TOP / "docs" / "concepts" / "verdicts.md")
 THROUGH_FIRST_FINDING = re.compile(r".*?^  finding 1 .*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
 MAX_BYTES, MAX_ATTEMPTS = 150_000, 3
 RUNS = {
@@ -56,7 +56,6 @@ class Layout(NamedTuple):
 
 
 FIRST_SCREEN = Layout(1280, 800)
-WITH_FINDING = Layout(1280, 930)
 WITH_NEXT_STEP = Layout(1280, 878)
 WITH_TIMELINE = Layout(1280, 2015)
 ASSESSMENTS = ("assessment", "tutorial")
@@ -133,10 +132,9 @@ def take_screenshot(page: Path, layout: Layout, out: Path) -> None:
 
 
 def take_failover_pictures(run: Path) -> None:
-    """Write the first screen of the report for the failover guide, and all of it down to the timeline for the guide to reports."""
+    """Write the report of a failover, down to its timeline."""
     with tempfile.TemporaryDirectory() as project:
         page = write_report(run, Path(project))
-        take_screenshot(page, WITH_FINDING, IMAGES / "report-failover.png")
         take_screenshot(page, WITH_TIMELINE, IMAGES / "report-failover-full.png")
 
 

@@ -1,4 +1,4 @@
-"""Generates the blocks of docs/evidence/speed.md."""
+"""Generates the blocks of the evidence about speed."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@
 A control runs the transaction workloads on one system at each isolation level, each run with the variants of another seed, and is held to
 the system's own promise. It passes if no run is invalid. A published case repeats one test and counts the runs that show each anomaly. It
 passes if it got a verdict, whether or not the anomalies came. Runs that are not valid stay in store/sql. `./dev bench page` writes the
-totals of the controls in docs/evidence/correctness.md.
+totals of the controls in bench/RESULTS.md.
 """
 
 from __future__ import annotations

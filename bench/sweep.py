@@ -6,7 +6,7 @@ Each system of sweep_systems.py runs every workload that its client offers, at t
 (or on the fewest that it needs).
 A case is one system on one number of nodes; it passes if all its runs are valid. A run that is unknown, usually because it was too short,
 is repeated for longer, at most twice, and counted as repeated. An invalid run is never repeated, and stays in store/sweep.
-`./dev bench page` writes the totals in docs/evidence/correctness.md.
+`./dev bench page` writes the totals in bench/RESULTS.md.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from typing import Any
 TOP = Path(__file__).resolve().parent.parent
 FIGURES = TOP / "bench" / "figures"
 # A git pathspec that excludes the results.
-CODE_PATHS = ("--", ".", ":!bench/figures", ":!docs/evidence")
+CODE_PATHS = ("--", ".", ":!bench/figures", ":!bench/RESULTS.md", ":!docs/evidence")
 
 
 def _git(*arguments: str, checkout: Path = TOP) -> subprocess.CompletedProcess[str]:

@@ -29,7 +29,18 @@ MAX_HEADLINE_MESSAGE_CHARS = 80
 
 
 class Assertions:
-    """Reads the assertions that the run's nodes reported."""
+    """Reads the assertions that the run's nodes reported through an Antithesis SDK.
+
+    A failed `always` or a reached `unreachable` makes the run INVALID. A `sometimes` that is never true is listed, and one that is true
+    guides `search`.
+
+    The SDK writes to the file that `ANTITHESIS_SDK_LOCAL_OUTPUT` names. In containers that you start, set that yourself, to a file in an
+    existing folder that is no tmpfs. Pods are not read. A failure that is already in that file gives only a warning; remove the file and
+    restart the container before the next run.
+
+    In Python, an assertion that is never reached is known only from a catalog in `ANTITHESIS_ASSERTION_CATALOG`. The C++ SDK 0.4.5 buffers
+    its output, so a failure may never reach the file; add `fflush` to its header.
+    """
 
     name: ClassVar[str] = "assertions"
 

@@ -2,7 +2,7 @@
 
 Breaks        datagrams without checksums; otherwise it acts as loss, since TCP and UDP drop packets with a wrong checksum.
 Kinds         a probability for each packet, one random bit behind the Ethernet header; with correlation, in bursts.
-Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/concepts/faults.md, Links).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/reference/faults.md#links).
 Proof         some packets of a probe burst arrive corrupted or not at all. Exercised: the nodes' own packets were corrupted.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Corrupted packets stay corrupted.
 Cannot reach  clients on the host; relay mode (relays carry TCP streams, which checksums protect). netem ignores the correlation.

@@ -2,7 +2,7 @@
 
 Breaks        time-outs, leases and failure detectors tuned to a fast network; pipelines without flow control.
 Kinds         delay, with jitter: uniform within +-jitter, order kept.
-Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/concepts/faults.md, Links).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/reference/faults.md#links).
 Proof         a burst of the agent's own probes takes at least delay - jitter. Exercised: the nodes' own packets were delayed.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued frames are delivered at once.
 Cannot reach  clients on the host; in relay mode it delays bytes of TCP streams, not packets.

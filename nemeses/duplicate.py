@@ -2,7 +2,7 @@
 
 Breaks        datagram protocols that act on every copy of a message: votes, acknowledgements, increments. TCP hides it.
 Kinds         a probability for each packet; with correlation, in bursts.
-Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/concepts/faults.md, Links).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/reference/faults.md#links).
 Proof         some packets of a probe burst arrive twice. Exercised: the nodes' own packets were duplicated.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued copies are delivered at once.
 Cannot reach  clients on the host; relay mode (a stream cannot hold a packet twice). netem ignores the correlation.

@@ -2,7 +2,7 @@
 
 Breaks        datagram protocols without retries; TCP's throughput, and every timeout that was tuned without retransmissions.
 Kinds         a probability for each packet; with correlation, in bursts of the same mean (a two-state chain).
-Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/concepts/faults.md, Links).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/reference/faults.md#links).
 Proof         some packets of a probe burst are missing, and some arrive. Exercised: the nodes' own packets were lost.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Lost packets stay lost.
 Cannot reach  clients on the host; relay mode (relays carry TCP streams, not packets).

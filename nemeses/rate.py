@@ -2,7 +2,7 @@
 
 Breaks        replication that must catch up, snapshots, heartbeats that share a link with bulk data.
 Kinds         a rate in kbit/s for each ordered pair, with a queue of one second; further packets are dropped.
-Mechanism     a forwarder in userspace; from 20 Mbit/s on, netem where Linux has it (docs/concepts/faults.md, Links).
+Mechanism     a forwarder in userspace; from 20 Mbit/s on, netem where Linux has it (docs/reference/faults.md#links).
 Proof         a probe burst takes as long as the rate implies (below some 50 Mbit/s; on a faster link it only has to arrive), or the limit's
               queue overflows. Exercised: the nodes' own packets passed the limit.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued packets are delivered at once.

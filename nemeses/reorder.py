@@ -2,7 +2,7 @@
 
 Breaks        datagram protocols that rely on the order of arrival; TCP's fast retransmit.
 Kinds         each packet is held for `delay`, but skips the wait with probability `chance`; with correlation, several in a row skip it.
-Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/concepts/faults.md, Links).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/reference/faults.md#links).
 Proof         some packets of a probe burst overtake others. Exercised: some of the nodes' own packets did not wait.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued packets are delivered at once, in order.
 Cannot reach  clients on the host; relay mode (a stream keeps its order). netem ignores the correlation.

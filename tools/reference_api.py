@@ -27,7 +27,8 @@ def format_python_api() -> Iterator[str]:
     yield "# Python API"
     yield format_docstring(splitbrain.__doc__)
     yield (
-        "See [Extending](../extending/index.md) for examples, and [Stability](stability.md) for what may change. A class is shown with its "
+        "See [Extending](../extending/index.md) for examples, and [Stability](release-notes.md#stability) for what may change. "
+        "A class is shown with its "
         "fields and their defaults, and without what it inherits or overrides. A member that is not on this page is not public. "
         "The source has the type of every argument and field."
     )

@@ -54,5 +54,5 @@ def format_faults_by_cluster(effects: Mapping[str, str]) -> Iterator[str]:
     yield format_table(("faults", *columns), ((", ".join(rows[cells]), *cells) for cells in sorted(rows, reverse=True)))
     yield (
         "A machine or a target may rule out more. By URL, faults affect only the run's own connections. "
-        f"Behind [relays](../concepts/faults.md#relays), the local cluster also lacks {', '.join(not_relayed)}."
+        f"Behind [relays](#relays), the local cluster also lacks {', '.join(not_relayed)}."
     )

@@ -6,10 +6,17 @@ import inspect
 import re
 import textwrap
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
+INTRODUCTIONS = Path(__file__).with_name("introductions")
 CODE_SPAN = re.compile(r"(`[^`]+`)")
 LABELLED_LINE = re.compile(r" {0,4}(\S+(?: \S+){0,2}) {2,}(\S.*)")  # "Undone by     heal"
 MIN_CONTINUATION_INDENT = 5
+
+
+def read_introduction(page: str) -> str:
+    """Return the written part of a generated page, which no single declaration owns. Its links are relative to that page."""
+    return (INTRODUCTIONS / page).read_text().strip()
 
 
 def escape(text: str) -> str:

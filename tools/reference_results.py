@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 from splitbrain.harness.store.results import format_schema
-from tools.reference_markdown import format_docstring
+from tools.reference_markdown import format_docstring, read_introduction
 
 RECORD_REFERENCE = re.compile(r"#/\$defs/(\w+)")
 
@@ -22,6 +22,7 @@ def format_result_fields() -> Iterator[str]:
     """Yield the blocks of the page."""
     yield "# Fields of results.json"
     yield "[results.json](results.md) is one `Results` record. [The schema](../results.schema.json) has the types."
+    yield read_introduction("result-fields.md")
     for name, record in json.loads(format_schema())["$defs"].items():
         fields = [_format_field(field, schema) for field, schema in record["properties"].items()]
         yield f"## {name}"

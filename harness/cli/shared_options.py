@@ -47,7 +47,7 @@ Details = Annotated[bool, flag("--details", "Print the whole verdict, with stati
 Quiet = Annotated[bool, flag("--quiet", "Do not show the live view.", OUTPUT)]
 Junit = Annotated[Path | None, value("FILE", "Also write the verdict as JUnit XML.", group=OUTPUT)]
 Store = Annotated[str, value("DIR", "Directory of stored runs.", "--store")]
-AllowCode = Annotated[bool, flag("--allow-code", "Execute code named by someone else's run (see docs/guides/run-folders.md).", ADVANCED)]
+AllowCode = Annotated[bool, flag("--allow-code", "Execute code named by someone else's run (see docs/concepts/safety.md).", ADVANCED)]
 Offline = Annotated[bool, flag("--offline", "Do not download or build anything; report what is missing.", ADVANCED)]
 Seed = Annotated[int, value("N", "Random seed (default: 0, which picks a new one and prints it).")]
 TargetOptions = Annotated[list[str], value("KEY=VALUE", "Target option; repeatable. See `splitbrain show TARGET`.", "-o", "--option")]

@@ -460,7 +460,7 @@ def _describe_untested_application(coverage: Mapping[str, Any]) -> str:
     if not (services := coverage.get("application")):
         return ""
     scope = f"only the database: the application ({', '.join(services)}) got no requests and was not tested"
-    return f"{scope}; a system file tests it: docs/guides/application-failover.md"
+    return f"{scope}; a system file tests it: docs/guides/applications.md"
 
 
 def describe_standing(results: Results) -> dict[str, str]:

@@ -3,7 +3,7 @@
 A run folder names code and may come from anybody, and nothing inside it can prove who made it. So a per-user trust record is kept outside
 every store: in $XDG_STATE_HOME/splitbrain, or in a private temporary folder if that cannot be written. An entry is found by a hash of the
 plan, and holds the absolute paths that the run used. A copy of the plan in another folder therefore gets the user's files, never that
-folder's. The rule for users is in docs/guides/run-folders.md.
+folder's. The rule for users is in docs/concepts/safety.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Parses the condition of a line that waits for a crash point (docs/guides/crash-points.md).
+"""Parses the condition of a line that waits for a crash point (docs/reference/schedules.md#crash-points).
 
     before|after CALL [PATH] [to PATH] [#N] [following CALL [PATH] [to PATH]] [on NODES] [since NAME EVENT] [within TIME]
     rare call [while starting] [on NODES] [since NAME EVENT] [within TIME]

@@ -29,7 +29,7 @@ from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, diagnose_no_ans
 QUERY_TIMEOUT_S = 5.0
 KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
 ELECTION_S = 2.0  # after a broker's session has expired
-LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
+LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/index.md#kafka"
 
 
 async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options: Mapping[str, Any]) -> Survey:

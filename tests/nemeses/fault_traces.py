@@ -16,7 +16,7 @@ from pathlib import Path
 from splitbrain.nemeses.agent.clock import clocks
 
 CGROUP_ROOT = "/sys/fs/cgroup"
-# Kinds that remain until `splitbrain heal` if the agent and its watchdog are both killed (see docs/guides/clean-up.md).
+# Kinds that remain until `splitbrain heal` if the agent and its watchdog are both killed (see docs/concepts/safety.md).
 NEED_HEAL = {
     "stopped",
     "clock",

@@ -1,4 +1,4 @@
-"""Whichever process of a run is killed, its faults end, apart from those that docs/guides/clean-up.md leaves to `splitbrain heal`."""
+"""Whichever process of a run is killed, its faults end, apart from those that docs/concepts/safety.md leaves to `splitbrain heal`."""
 
 import contextlib
 import json

@@ -39,6 +39,8 @@ READMES = (TOP / "README.md", TOP / "examples/README.md")
 TUTORIAL = DOCS / "getting-started.md"
 SECTIONS = ("guides", "extending", "systems", "concepts")
 PAGES = [*READMES, DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
+# Pages whose sections need nothing from each other, and would take too long as one test.
+RUN_BY_SECTION = [DOCS / name for name in ("systems/index.md", "guides/applications.md", "guides/schedules.md", "guides/search.md")]
 # Commands that install packages or would run this test again: the file that covers each, and the text that shows it.
 RUN_ELSEWHERE = {
     "./dev demo": (".ci/run", ".ci/readme.py clone"),
@@ -57,12 +59,11 @@ REASONS_NOT_TO_RUN = {
     r" -- pytest tests/e2e$": "it needs the reader's tests; test_recorded_shop_docker.py records those of an example",
     r" --record$": "it waits for clicks in a browser",
     r"^splitbrain check store/g-counter/": "it needs a run that Maelstrom stored",
-    r"^splitbrain (search etcd .*--crash-points|track redis)$": "it takes longer than a page may; docs/evidence has its results",
+    r"^splitbrain (search etcd .*--crash-points|track redis)$": "it takes longer than a page may; the evidence has its results",
     r"^splitbrain prepare --kernels$": "it takes minutes, and writes to the installed package",
     r"^pip wheel --no-deps \.$": "it needs a clone; the tutorial's test builds the wheel in tests/harness/wheel.py",
     r"^docker compose up -d( --build)?$": "it names the deployment that --apply rehearses, and asks the reader to type nothing",
     r" --apply upgrade\.yaml$": "it needs the reader's project, and an image from a registry",
-    r"^docker (cp -a|volume ls -f dangling=true)$": "it rescues the data of the reader's project",
 }
 # The name of a command, as in "`splitbrain serve` shows all runs", which asks the reader to type nothing.
 COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|compose down|stop( -t \d+)?)|\./dev docs serve")
@@ -81,8 +82,8 @@ def list_commands(page, section=""):
 
 
 def list_sections(page):
-    """Return the parts of a page that run separately: each built-in system, or else "" for the whole page."""
-    return re.findall(r"^## (.+)$", page.read_text(), re.MULTILINE) if page == DOCS / "systems/index.md" else [""]
+    """Return the parts of a page that run separately: its `##` headings, or else "" for the whole page."""
+    return re.findall(r"^## (.+)$", page.read_text(), re.MULTILINE) if page in RUN_BY_SECTION else [""]
 
 
 def choose_marks(page, section):
@@ -150,6 +151,12 @@ def test_commands_work_as_the_page_says(page, section, tmp_path, request):
         output = run_script(script.replace("docker compose -p ", f"{shlex.join(compose)} -p "), folder, env)
     print(output)
     assert not find_failed_steps(steps, output)
+
+
+@pytest.mark.parametrize("page", RUN_BY_SECTION, ids=name_page)
+def test_each_command_is_in_a_section_that_starts_what_it_uses(page):
+    sections = [isolate_steps([*iter_steps(page, section)]) for section in list_sections(page)]
+    assert sum(map(len, sections)) == len([*iter_steps(page)])
 
 
 @cache

@@ -54,15 +54,16 @@ def test_the_probe_disputes_wrong_figures(load, change, disputed):
     assert [figure for figure, agrees in agreement.items() if not agrees] == disputed
 
 
-def test_the_page_keeps_a_first_miss_and_the_projects_that_were_not_run(load, monkeypatch):
+def test_the_page_names_the_latest_miss_and_the_projects_that_were_not_run(load, monkeypatch):
     page = load("assessment_page")
     ending = {"load": 1.0, "interrupted": False, "rows_only": False}
     wrong, right = (judge(load, "example-weak", valid=valid) | ending for valid in (True, False))
-    runs = [run | {"case": case} for case in ("etcd 1", "example-weak 1") for run in (wrong, right)]
+    runs = [run | {"case": case} for case in ("etcd 1", "example-weak 1") for run in (right, wrong)]
     monkeypatch.setattr(page, "read_rows", lambda _name: runs)
     lines = list(page.format_assessed_projects())
     assert sum("| not run |" in line for line in lines) == 15
-    assert sum("| wrong or undecided rows: 1 | right |" in line for line in lines) == 1
+    assert sum("| wrong or undecided rows: 1 |" in line for line in lines) == 1
+    assert "**0 of 16**" in lines[0] and "got 1 right" in lines[0]
     assert "1 of 2: invalid" in "".join(page.format_assessed_examples())
 
 

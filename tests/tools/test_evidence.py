@@ -1,4 +1,4 @@
-"""The summaries in docs/evidence/ are those of the stored data, and do not hide a failure."""
+"""The summaries in docs/evidence/ and bench/RESULTS.md are those of the stored data, and do not hide a failure."""
 
 import importlib
 import json
@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 TOP = Path(__file__).resolve().parents[2]
+PAGES = (TOP / "docs/evidence/index.md", TOP / "bench/RESULTS.md")
 COMMAND = re.compile(r"`(\./dev (bench|test)|splitbrain) ")
 FIGURE = re.compile(r"<!-- figures: |\d of \d|\d ?%|\d s\b")
 SECTION = re.compile(r"^(?=#+ )", re.MULTILINE)
@@ -26,13 +27,13 @@ def test_the_pages_have_the_figures_of_the_stored_data(page):
     stale = [path.name for path, text in page.fill_blocks(blocks).items() if text != path.read_text()]
     assert not stale, "run ./dev bench page"
     pattern = importlib.import_module("evidence_blocks").BLOCK
-    marked = [name for path in (TOP / "docs/evidence").glob("*.md") for _, name, _ in pattern.findall(path.read_text())]
+    marked = [name for path in PAGES for _, name, _ in pattern.findall(path.read_text())]
     assert sorted(marked) == sorted(blocks)
 
 
-@pytest.mark.parametrize("name", sorted(path.name for path in (TOP / "docs/evidence").glob("*.md")))
-def test_each_section_with_figures_names_a_command(name):
-    sections = [" ".join(section.split()) for section in SECTION.split((TOP / "docs/evidence" / name).read_text())]
+@pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
+def test_each_section_with_figures_names_a_command(path):
+    sections = [" ".join(section.split()) for section in SECTION.split(path.read_text())]
     incomplete = [text[:60] for text in sections if FIGURE.search(text) and not COMMAND.search(text)]
     assert not incomplete, "end a generated block with format_source(), or write the command beside the figures"
 

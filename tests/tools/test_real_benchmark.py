@@ -2,7 +2,6 @@
 
 import importlib
 import json
-import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -57,10 +56,8 @@ def test_a_newer_run_replaces_only_its_seed_and_inherits_no_finding(bench, monke
     name = rows[0]["name"]
     findings = (f"{commit} = {{label='bug', evidence='', runs=['{name} at {commit}']}}" for commit in ("replaced", "older"))
     (tmp_path / "real_findings.toml").write_text("\n".join(findings))
-    headline = pages.describe_real_bugs()
-    runs = 2 * len(pages.VERSIONS)
-    assert f" 1 of {runs}" in headline and str(runs - 1) in headline
-    assert re.findall(r"`(\w+)`", headline) == ["older", "new"]
+    assert f" 1 of {2 * len(pages.VERSIONS)}" in pages.describe_real_bugs()
+    assert {row["commit"] for row in pages.read_part("bugs")} == {"older", "new"}
     assert [name for row in pages.read_part("bugs") for name in row["findings"]] == ["older"]
 
 

@@ -15,6 +15,8 @@ from splitbrain.harness.core.settings.registry import find, list_registered
 from tools import reference
 from tools.reference_markdown import escape, format_docstring, format_table
 
+INTRODUCTORY_HEADINGS = {"Schedules", "Faults by cluster", "How faults work", "How histories are judged"}
+
 
 def list_headings(page):
     return set(re.findall(r"^## (.+)$", reference.format_page(page), re.MULTILINE)) - {"Shared options"}
@@ -42,15 +44,16 @@ def test_committed_page_is_current(page):
     assert (reference.FOLDER / page).read_text() == reference.format_page(page), f"stale; run {reference.COMMAND}"
 
 
-def test_the_guide_has_every_declared_failure():
-    guide = reference.GUIDE.read_text()
-    assert guide == reference.format_guide(), f"stale; run {reference.COMMAND}"
-    assert [failure.name for failure in FAILURES if f"| `{failure.name}` |" not in guide] == []
+def test_every_declared_failure_is_described_with_its_limits():
+    page, sections = reference.format_page("failures.md"), read_sections("failures.md")
+    for failure in FAILURES:
+        assert re.search(rf"(?m)^\| \[?`{failure.name}`", page), failure.name
+        assert not failure.manual.limits or failure.manual.limits.split()[-1] in sections[failure.name], failure.name
 
 
 @pytest.mark.parametrize("kind", ["checkers", "faults", "targets", "workloads"])
 def test_every_registered_name_has_a_section(kind):
-    assert list_headings(f"{kind}.md") - {"Schedules", "Faults by cluster"} == set(list_registered(kind))
+    assert list_headings(f"{kind}.md") - INTRODUCTORY_HEADINGS == set(list_registered(kind))
 
 
 def test_every_exported_name_has_a_section():

@@ -97,7 +97,7 @@ class RecordedRun(ScenarioRun):
         """Say what cannot be tested. Lead the usual addresses to a copy, or get the consent to overwrite a running project."""
         overwritten = await call_in_thread(state.describe)
         if not overwritten:
-            hint = "see docs/guides/recording.md for the databases that can be; for others, write a scenario with `see` steps"
+            hint = "see harness/apps/recording/state/README.md for the databases that can be; for others, write a scenario with `see` steps"
             problem = "; ".join(["the project has no data that can be restored", *state.unrestored.values(), *state.notes])
             raise UsageError(problem, UNTOUCHED, hint)
         limits = await call_in_thread(state.describe_limits)

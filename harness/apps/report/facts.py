@@ -18,7 +18,7 @@ from splitbrain.harness.store.kinds import SCENARIO_RUN
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import FROM_BROWSER, FROM_TESTS, Recorded, TrialRecord
 
-GUIDE = "docs/reference/judging.md"
+GUIDE = "docs/guides/applications.md"
 # Not --agent-image: somebody else's run folder must not choose the image that runs as root on the user's nodes.
 REPLAY_OPTIONS = frozenset(
     {"--compose", "--label", "--containers", "--context", "--namespace", "--service", "--agent-namespace", "--trial", "--scope", "--shard"}

@@ -168,7 +168,7 @@ def describe_rule(finding: Finding) -> str:
     if not finding.decided_by:
         return ""
     grounds = f" ({', '.join(finding.grounds)})" if finding.grounds else ""
-    return f"the rule {finding.decided_by}{grounds}: docs/reference/judging.md"
+    return f"the rule {finding.decided_by}{grounds}: harness/apps/verdict/README.md"
 
 
 def count_warnings(warnings: Sequence[Anomaly], source: str = "") -> list[str]:

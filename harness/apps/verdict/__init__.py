@@ -1,6 +1,6 @@
 """The verdict on an application's trials: one is wrong if a client, a mail or a call can tell it from every serial order.
 
-Read it in this order (docs/reference/judging.md has the same for users):
+Read it in this order (README.md has the same for users):
 
     facts.py       reduces changes to facts that equal trials have in common
     baseline.py    the fault-free trials, and what is masked because it varies between them

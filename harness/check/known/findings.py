@@ -84,7 +84,7 @@ def read_findings(folder: Path, wanted: Sequence[str] = ()) -> list[Finding]:
             tables = msgspec.convert(tomllib.loads(path.read_text()), dict[str, Finding])
         except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
             raise UsageError(
-                f"{path}: {error}", way_out="a finding needs the keys about, risky, safe, finds and source; see docs/guides/search.md"
+                f"{path}: {error}", way_out="a finding needs the keys about, risky, safe, finds and source; see targets/track/README.md"
             ) from error
         for name, finding in tables.items():
             finding.name = f"{path.stem}/{name}"

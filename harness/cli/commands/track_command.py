@@ -47,7 +47,7 @@ def track_command(names: Sequence[str], folder: Path, options: TrackOptions) -> 
         raise UsageError(f"{folder} is not a folder of findings", way_out="omit --findings to use the built-in findings")
     findings, all_findings = read_findings(folder, names), read_findings(folder)
     if not findings:
-        raise UsageError(f"{folder} has no findings", way_out="write them in a .toml file there; see docs/guides/search.md")
+        raise UsageError(f"{folder} has no findings", way_out="write them in a .toml file there; see targets/track/README.md")
     rows = read_track_results(options.figures, all_findings)
 
     def format_page() -> str:

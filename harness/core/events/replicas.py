@@ -72,7 +72,7 @@ class EntryDrop(msgspec.Struct):
 
 
 class ConvergenceResult(msgspec.Struct):
-    """The content of the event `convergence` and of the same block in results.json (see docs/reference/results.md).
+    """The content of the event `convergence` and of the same block in results.json (see docs/reference/result-fields.md).
 
     An entry is a key, or one element of a key's list.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.core.failures import descriptions
 from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
@@ -32,7 +33,7 @@ FAILURES = (
     Failure(
         name=APPLY,
         says="the change is applied",
-        manual="Only with `--apply FILE`: [that override is applied](apply-a-fix.md#rehearse-a-change), as by `docker compose up -d`.",
+        manual=descriptions.APPLY,
         steps=lambda layout: [{"fault": "compose_down", "apply": True, "target": "all", "for": BEFORE_UP_S}],
         needs=(),
         copy_only="it changes the project, so it needs a copy: --compose FILE",
@@ -45,7 +46,7 @@ FAILURES = (
     Failure(
         name="replica-restart",
         says="a replica restarts",
-        manual="A replica is stopped as by `docker stop`, and started again.",
+        manual=descriptions.REPLICA_RESTART,
         steps=lambda layout: [hit_replica(layout, RESTART_S, "stop", force=True)],
         needs=(explain_no_replica,),
         copy_only="",
@@ -58,7 +59,7 @@ FAILURES = (
     Failure(
         name="primary-stop",
         says="{primary} is stopped",
-        manual="The primary is stopped in the same way, and killed after its `stop_grace_period`.",
+        manual=descriptions.PRIMARY_STOP,
         steps=lambda layout: [hit_primary(layout, RESTART_S, "stop", force=True)],
         needs=(),
         copy_only="",
@@ -71,7 +72,7 @@ FAILURES = (
     Failure(
         name="primary-kill",
         says="{primary} is killed",
-        manual="The primary gets SIGKILL.",
+        manual=descriptions.PRIMARY_KILL,
         steps=lambda layout: [hit_primary(layout, RESTART_S, "kill")],
         needs=(),
         copy_only="",
@@ -84,7 +85,7 @@ FAILURES = (
     Failure(
         name="odd-member",
         says="an odd member restarts",
-        manual="Each member that is [set up differently](#odd-members) from the others is stopped, and after its return killed.",
+        manual=descriptions.ODD_MEMBER,
         steps=hit_odd_members,
         needs=(explain_no_odd_member,),
         copy_only="such a member may never rejoin, so it needs a copy: --compose FILE",
@@ -97,7 +98,7 @@ FAILURES = (
     Failure(
         name="primary-crash",
         says="{primary} crashes",
-        manual="The primary's process dies, and its [restart policy](#reboots-and-crashes) brings it back at once. It needs such a policy.",
+        manual=descriptions.PRIMARY_CRASH,
         steps=crash_primary,
         needs=(explain_no_policy,),
         copy_only="",
@@ -110,10 +111,7 @@ FAILURES = (
     Failure(
         name="primary-isolation",
         says="{primary} is isolated",
-        manual=(
-            "The primary is cut off from the other containers, while the clients still reach it. "
-            "If it has the only replica, it is cut off from the clients too."
-        ),
+        manual=descriptions.PRIMARY_ISOLATION,
         steps=lambda layout: [isolate_primary(layout)],
         needs=(),
         copy_only="",
@@ -126,7 +124,7 @@ FAILURES = (
     Failure(
         name="primary-freeze",
         says="{primary} freezes",
-        manual="The primary is paused until another node has taken over, and then resumes. It is not played if nothing can take over.",
+        manual=descriptions.PRIMARY_FREEZE,
         steps=lambda layout: [hit_primary(layout, ABSENCE_S, "pause")],
         needs=(lambda layout: layout.explain_no_takeover(),),
         copy_only="",
@@ -139,7 +137,7 @@ FAILURES = (
     Failure(
         name="new-address",
         says="{primary} gets a new IP",
-        manual="The primary is stopped, and returns at another IP address, while its peers, managers and proxies keep running.",
+        manual=descriptions.NEW_ADDRESS,
         steps=lambda layout: [move_primary(layout)],
         needs=(explain_no_move,),
         copy_only=ONLY_IN_COPY,
@@ -152,7 +150,7 @@ FAILURES = (
     Failure(
         name="controller-kill",
         says="the active controller is killed",
-        manual="The active controller gets SIGKILL, unless it is the primary. Only [Kafka](../systems/kafka.md#faults) names one.",
+        manual=descriptions.CONTROLLER_KILL,
         steps=lambda layout: [hit_controller(layout, "kill")],
         needs=(explain_no_controller,),
         copy_only="",
@@ -165,7 +163,7 @@ FAILURES = (
     Failure(
         name="replica-absence",
         says="a replica is away for long",
-        manual="A replica is stopped until the primary has [recycled its log](#a-replica-is-away-for-long), and started again.",
+        manual=descriptions.REPLICA_ABSENCE,
         steps=outlast_log,
         needs=(explain_no_replica, lambda layout: layout.no_recycling),
         copy_only="it could cost a replica its log for good, so it needs a copy: --compose FILE",
@@ -178,7 +176,7 @@ FAILURES = (
     Failure(
         name="restart-while-away",
         says="services restart while a node is away",
-        manual="While the primary is stopped, [one container of each other kind restarts](#failures-in-sequence), and so do the proxies.",
+        manual=descriptions.RESTART_WHILE_AWAY,
         starts_from=NODE_AWAY,
         steps=restart_each_kind,
         needs=(),
@@ -192,7 +190,7 @@ FAILURES = (
     Failure(
         name=COORDINATOR_DOWN,
         says="the coordinator is down",
-        manual="What chooses the primary is unreachable for longer than its lease: Patroni's etcd, the Sentinels, or Kafka's ZooKeeper.",
+        manual=descriptions.COORDINATOR_DOWN,
         steps=lambda layout: [hit_coordinators(layout)],
         needs=(explain_no_coordinator,),
         copy_only="",
@@ -205,7 +203,7 @@ FAILURES = (
     Failure(
         name=PROXY_RESTART,
         says="each proxy restarts",
-        manual="Each [proxy or pooler](#proxies-and-poolers) in front of the store is stopped as by `docker stop`, and started again.",
+        manual=descriptions.PROXY_RESTART,
         steps=restart_proxies,
         needs=(explain_no_proxy,),
         copy_only="only a copy's proxies are tried: --compose FILE",
@@ -218,7 +216,7 @@ FAILURES = (
     Failure(
         name="clock-step",
         says="{primary}'s clock jumps",
-        manual="The primary's wall clock [jumps ahead, and back](#a-clock-that-jumps).",
+        manual=descriptions.CLOCK_STEP,
         steps=lambda layout: [step_clock(layout)],
         needs=(),
         copy_only="",
@@ -231,7 +229,7 @@ FAILURES = (
     Failure(
         name=DISK_FULL,
         says="{primary}'s disk fills up",
-        manual="The primary's disk [fills up](#a-full-disk) until the server has met that. Then it is freed, and the server is restarted.",
+        manual=descriptions.DISK_FULL,
         steps=lambda layout: [fill_disk(layout)],
         needs=(),
         copy_only="only a copy has disks that may be filled: --compose FILE",
@@ -244,7 +242,7 @@ FAILURES = (
     Failure(
         name="reboot",
         says="the host reboots",
-        manual="All containers are stopped cleanly. Only [what Docker would start](#reboots-and-crashes) is started, all at once.",
+        manual=descriptions.REBOOT,
         steps=lambda layout: [{"fault": "host_restart", "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="it stops the whole project, so it needs a copy: --compose FILE",
@@ -257,7 +255,7 @@ FAILURES = (
     Failure(
         name="power-cut",
         says="{all_lose} power",
-        manual="[All containers](#reboots-and-crashes) are killed, and the nodes' disks drop what was not synced.",
+        manual=descriptions.POWER_CUT,
         steps=lambda layout: [{"fault": "power", "host": True, "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="only a copy has disks that can lose power: --compose FILE",
@@ -270,7 +268,7 @@ FAILURES = (
     Failure(
         name="recreate",
         says="compose down and up are run",
-        manual="`docker compose down`, and then `up`, in another subnet. Only named volumes and bind mounts keep their data.",
+        manual=descriptions.RECREATE,
         steps=lambda layout: [{"fault": "compose_down", "target": "all", "for": RESTART_S}],
         needs=(),
         copy_only="it removes all containers, so it needs a copy: --compose FILE",
@@ -283,7 +281,7 @@ FAILURES = (
     Failure(
         name="restart-after-failover",
         says="down and up follow a failover",
-        manual="The primary is stopped until another node has accepted writes. [Then come `down` and `up`](#failures-in-sequence).",
+        manual=descriptions.RESTART_AFTER_FAILOVER,
         starts_from=FAILED_OVER,
         steps=recreate_project,
         needs=(),

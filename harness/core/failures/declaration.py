@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.failures.descriptions import Description
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.verdicts.fixes import Mechanism
 
@@ -74,7 +75,7 @@ class Failure:
 
     name       stored in plans, results and accept files, so it never changes
     says       the row's words, as a clause; `{primary}` and `{all_lose}` are filled in to suit the system
-    manual     its entry in the manual's table, in Markdown
+    manual     what the manual says about it
     starts_from  the state in which its steps begin; None for a healthy system
     steps      what it does. Each step begins when the one before has ended, unless it has a `when` of its own
     needs      when it applies
@@ -88,7 +89,7 @@ class Failure:
 
     name: str
     says: str
-    manual: str
+    manual: Description
     starts_from: State | None = None
     steps: Callable[[Layout], Sequence[Step]]
     needs: tuple[Need, ...]

@@ -46,6 +46,12 @@ class StatusInvariant:
 
     durable  the node reports a value only after it has synced it to disk, so the invariant also holds across restarts
     atomic   the fields are read together. Otherwise they count only if two samples in a row agree on all of them.
+
+    A status should have a field `boot`, which changes each time the node starts. Without it, a value that goes back gives UNKNOWN, since
+    the node might have restarted unseen. With several replication groups, add a field `group`. A rule skips a status in which one of its
+    fields is None, as a vote must be until the node has voted.
+
+    After a fault that takes data away, some rules no longer apply, and the verdict says so. Runs by URL and crash sweeps take no samples.
     """
 
     def __init__(self, rule: Rule, test: Callable[..., Any] | None = None) -> None:

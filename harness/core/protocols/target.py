@@ -252,7 +252,8 @@ class Target:
         """Return None if this node has all acknowledged data, else what it still lacks, as text.
 
         This is polled before the final reads until every node returns None, for at most `--final-wait` seconds. If a target does not
-        override it, dumps of its replicas are compared, or the final reads are repeated.
+        override it, dumps of its replicas are compared, or the final reads are repeated. Unless `--final-wait` is given, that ends once
+        the dumps have made no progress for 2 s, or the reads for 5 s, which is too early for a replica that reconnects on a timer.
         """
         return None
 
@@ -268,7 +269,7 @@ class Target:
         return None
 
     async def node_status(self, access: Access) -> Mapping[str, Any] | None:
-        """Return what a node reports about itself now, as JSON values: {"boot": its pid, "term": 3, "commit": 812}; None if it has none.
+        """Return what a node reports about itself now, in up to 2 KB of JSON: {"boot": its pid, "term": 3}; None if it has none.
 
         This is called several times a second during the load, and may raise while the node is down. `access.session` lasts from call to
         call, so it can keep a connection; values in it that have a `close` method are closed at the end.

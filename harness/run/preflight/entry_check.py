@@ -153,7 +153,7 @@ class EntryCheck:
             hint += f": docker logs {access.node.label}"
         if self._entry.proxies.get(access.node.name) in ("", *WEB_PROXIES):  # it is not known to be a database's proxy
             application = f"if {self._entry.name} is your application, test it with a system file instead of --via"
-            hint = f"{application} (docs/guides/application-failover.md); otherwise {hint}"
+            hint = f"{application} (docs/guides/applications.md); otherwise {hint}"
         return SetupError(f"--via {self._entry.label} {problem}", NO_FAULTS, hint)
 
     async def _retry(self, request: Request, accesses: Sequence[Access]) -> str:

@@ -33,7 +33,7 @@ from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.store.plan import Plan
 
-SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/application-failover.md"
+SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/applications.md"
 
 
 def obtain_consent(decision: Decision) -> None:

@@ -91,7 +91,7 @@ def test_builtin_findings_have_unique_names():
     assert len({finding.name for finding in every}) == len(every)
 
 
-REPORTED = {  # checker -> the anomalies that it counts, as docs/reference/results.md names them
+REPORTED = {  # checker -> the anomalies that it counts, as docs/reference/result-fields.md names them
     "watch": {"watch-duplicate", "watch-resume", "watch-bookmark", "revision-order"},
     "linearizable-register": {"nonlinearizable"},
     "linearizable": {"nonlinearizable"},

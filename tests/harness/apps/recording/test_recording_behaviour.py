@@ -307,7 +307,7 @@ def test_a_request_whose_only_effect_expires_unread_is_not_tested(monkeypatch):
 
 
 def test_the_reference_lists_the_grounds_and_rules_in_their_order():
-    page = (Path(__file__).parents[4] / "docs/reference/judging.md").read_text()
+    page = (Path(__file__).parents[4] / "harness/apps/verdict/README.md").read_text()
     listed = [name for cell in re.findall(r"(?m)^\| (`[^|]+)", page) for name in re.findall(r"`([\w-]+)`", cell)]
     assert listed == [*(ground.name for ground in GROUNDS), *(rule.name for rule in RULES), SEEN]
 

@@ -52,7 +52,7 @@ def test_finding_has_rule_values_cause_outcomes_pattern_and_replay():
         ("cause", "when the answer to [worker -> payments: POST /charges] was lost, worker sent POST /charges to payments again"),
         ("requests", "ann succeeded (201)"),
         ("evidence", "confirmed: it happened again when the trial was repeated; 1 other fault breaks it too"),
-        ("pattern", "retry without an idempotency key: docs/reference/judging.md#retry-without-an-idempotency-key"),
+        ("pattern", "retry without an idempotency key: docs/guides/applications.md#retry-without-an-idempotency-key"),
         ("replay", REPLAY),
     ]
 

@@ -1,4 +1,4 @@
-"""The rules of docs/reference/judging.md for a trial whose data differs, each beside the nearest case that another rule decides."""
+"""The rules of harness/apps/verdict/README.md for a trial whose data differs, each beside the nearest case that another rule decides."""
 
 import pytest
 from msgspec.structs import replace

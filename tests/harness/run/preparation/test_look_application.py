@@ -246,7 +246,7 @@ def test_run_without_a_target_says_so_in_one_line(detected, capsys):
 def test_a_series_is_offered_no_run_command_but_the_guide_for_its_application(detected, capsys):
     prepare(Plan("", compose="market"), is_series=True)
     notes = capsys.readouterr().err
-    assert "splitbrain run" not in notes and "application-failover.md" in notes
+    assert "splitbrain run" not in notes and "applications.md" in notes
 
 
 def test_look_leaves_the_statements_to_its_json(detected, capsys):
