@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-import os
 import random
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.jobs.case import MAX_NODES, Budget
+from splitbrain.harness.cli.client_option import read_client_option
 from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan
 from splitbrain.harness.cli.default_faults import separate_exclusions
@@ -93,7 +93,7 @@ def _use_client_program(plan: Plan, program: str) -> None:
     if plan.target not in ("", "program"):
         raise UsageError(f"--client is for systems without a target, and {plan.target} has its own client", way_out="remove one of them")
     plan.target = "program"
-    plan.target_options["client"] = os.path.abspath(program)
+    plan.target_options |= read_client_option(program)
 
 
 def _use_ssh_hosts(plan: Plan, has_node_count: bool) -> None:

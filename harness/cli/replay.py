@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.cli.default_faults import adopt_round_length
+from splitbrain.harness.core.decisions.behind import may_be_application
 from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.settings import defaults
@@ -106,7 +107,10 @@ class Replay:
         for name, value in self.plan.target_options.items():
             if not isinstance(value, str) or value != self._resolved_options.get(name):
                 continue
-            if self._is_foreign_program(name, self._options_as_read[name]):
+            if name == "args" and may_be_application(self.plan.target):
+                if value and self._run is not None and not self._recorded:  # the client may be an interpreter
+                    yield f"execute the client program with the arguments {value} (-o args)"
+            elif self._is_foreign_program(name, self._options_as_read[name]):
                 arguments = f" {self.plan.target_options.get('args', '')}".rstrip() if name == "bin" else ""
                 yield f"execute {value}{arguments} (-o {name})"
             elif name == "image" and value and self._run is not None and not self._recorded:

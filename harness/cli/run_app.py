@@ -135,7 +135,7 @@ def run(
     healthy: Annotated[float, seconds("Duration of the load before the first fault.", group=LOAD)] = defaults.HEALTHY,
     final_wait: FinalWait = defaults.FINAL_WAIT,
     workload_option: WorkloadOptions = [],
-    client: Annotated[str, value("PROGRAM", "Your own client, in any language, for a running system; use -o port=PORT.", group=LOAD)] = "",
+    client: Annotated[str, value("PROGRAM", "Your own client, in any language, with its arguments; use -o port=PORT.", group=LOAD)] = "",
     schedule: Schedule = "",
     interval: Annotated[float, seconds("Mean time between faults of one kind.", group=FAULTS)] = defaults.INTERVAL,
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault cannot be injected here.", FAULTS)] = False,
@@ -213,20 +213,22 @@ def prepare(
 
 @app.command("client-check", cls=Command)
 def client_check(
-    program: Annotated[str, typer.Argument(help="Your client program.")],
+    program: Annotated[str, typer.Argument(help="Your client program, or the system file that names it.")],
     address: Annotated[str, typer.Argument(help="Address of a running node: HOST:PORT.")],
+    option: TargetOptions = [],
     yes: Yes = False,
 ) -> int:
     """Verify that your client program follows the protocol.
 
-    Sends test requests through a program written for `splitbrain run --client` to a running node, and checks each reply.
+    Sends test requests through your program to a running node, and checks each reply.
     The data that they write stays, so it asks first.
 
     Exit codes: 0 if every check passes.
 
     Examples:
         splitbrain client-check ./my-client 127.0.0.1:6379
+        splitbrain client-check mydb.toml 127.0.0.1:9001 -o reads=local
     """
     from splitbrain.harness.cli.commands.client_check_command import client_check_command
 
-    return client_check_command(program, address, yes)
+    return client_check_command(program, address, option, yes)

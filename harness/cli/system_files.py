@@ -9,11 +9,13 @@ import shlex
 import tomllib
 from collections.abc import Collection
 from pathlib import Path
+from typing import Any
 
 from splitbrain.harness.clusters.survey.admission import print_notices
 from splitbrain.harness.core.decisions.system_files import FileTarget, has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.secrets.masking import find_passwords
 from splitbrain.harness.core.settings.compose_option import has_project
 from splitbrain.harness.core.settings.registry import ALLOW_CODE
 from splitbrain.harness.core.util.formatting import escape_line
@@ -21,9 +23,9 @@ from splitbrain.harness.store.plan import Plan, find_run_folder
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.toml_file import load_toml
 
-OWN_KEYS = frozenset({"write", "read", "cas", "primary", "port", "services"})
+OWN_KEYS = frozenset({"write", "read", "cas", "primary", "port", "services", "client"})
 SCENARIO_KEYS = frozenset({"do", "see", "given", "rule"})
-STEP_LINE = re.compile(rb"(?m)^\s*((write|read)\s*[=.]|(http|run)\s*=)")
+STEP_LINE = re.compile(rb"(?m)^\s*((write|read)\s*[=.]|(http|run|client)\s*=)")
 MAX_SEARCHED_BYTES = 1 << 20
 
 
@@ -55,7 +57,7 @@ def check_origin(name: str, allow_code: bool) -> None:
 
 
 def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
-    """Give a new plan the rate that suits its system file. Raise UsageError for a mistake in the file."""
+    """Give a new plan the rate that suits its system file, and the values of its options. Raise UsageError for a mistake in the file."""
     cls = load_target_class(plan.target)
     assert issubclass(cls, FileTarget)
     if not plan.attach or plan.urls:
@@ -65,7 +67,15 @@ def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
         raise UsageError(f"{escape_line(cls.path.name)} describes a system in running containers", way_out=hint)
     if "rate" not in explicit:
         plan.rate = cls.rate
-    make_target(plan)  # a missing variable is reported before any container is inspected
+    plan.target_options = _list_lasting_defaults(cls) | plan.target_options
+    make_target(plan).client_class()  # a missing variable or program is reported before any container is inspected
+
+
+def _list_lasting_defaults(cls: type[FileTarget]) -> dict[str, Any]:
+    """Return the defaults that a run stores, so that it repeats the same mode after the file has changed. Passwords stay in the file."""
+    return {
+        name: option.default for name, option in cls.own_options.items() if not option.secret and not find_passwords(str(option.default))
+    }
 
 
 def print_expectations(plan: Plan, names_workload: bool = True) -> None:
@@ -73,7 +83,7 @@ def print_expectations(plan: Plan, names_workload: bool = True) -> None:
     cls = load_target_class(plan.target)
     notes = [] if plan.consistency else [cls.promises[0].says]
     is_open = names_workload and not plan.workload
-    if is_open and cls.workloads[0] == "register":
+    if is_open and "register" in cls.workload_options and cls.workloads[0] == "register":
         notes.append("the workload is register, which tests `cas`; --workload write-once counts lost writes")
     elif is_open and "register" in cls.workload_options:
         notes.append("the workload is write-once, which does not use `cas`; --workload register does")

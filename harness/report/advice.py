@@ -16,7 +16,7 @@ from splitbrain.harness.store.results import Results
 
 RUN_CHECKERS = frozenset({"coverage", "stats", "availability"})  # they decide whether a run did enough, not whether its history is correct
 # These options say how to reach a system, so they cannot make it lose data.
-CONNECTION_OPTIONS = frozenset({"user", "password", "tls", "cert", "key", "ca", "ready_timeout"})
+CONNECTION_OPTIONS = frozenset({"user", "password", "tls", "cert", "key", "ca", "args", "ready_timeout"})
 # The options of these targets name the user's program or shape the test. Only the listed ones configure the tested system.
 SETTINGS_BY_TARGET = {"embedded": ("settings",), "maelstrom": (), "program": ()}
 

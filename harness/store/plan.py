@@ -21,6 +21,7 @@ from typing import Any, Literal
 import msgspec
 import tomli_w
 
+from splitbrain.harness.core.decisions.behind import may_be_application
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
@@ -442,7 +443,9 @@ def locate_files(plan: Plan, plan_folder: Path | None = None) -> None:
     plan.chosen_faults = [_locate(name, folders) for name in plan.chosen_faults]
     fault_files = [*(_locate(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
     plan.own_faults = list(dict.fromkeys(fault_files))
-    plan.target_options = {name: _locate_option(value, folders) for name, value in plan.target_options.items()}
+    verbatim = ("args",) if may_be_application(plan.target) else ()  # a client program's command line is no path
+    located = {name: _locate_option(value, folders) for name, value in plan.target_options.items() if name not in verbatim}
+    plan.target_options = plan.target_options | located
     if isinstance(store := plan.target_options.get("store"), str) and split_file(store):
         plan.target_options["store"] = _locate(store, folders)
     locate_compose_files(plan, plan_folder)

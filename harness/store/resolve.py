@@ -20,6 +20,7 @@ from splitbrain.harness.core.decisions.behind import (
     select_database_options,
     select_own_options,
 )
+from splitbrain.harness.core.decisions.system_files import list_workloads
 from splitbrain.harness.core.decisions.target_loading import (
     REMOVED_MEMBERS,
     create_target_for_urls,
@@ -114,7 +115,7 @@ def _reject_masked_options(plan: Plan) -> None:
 
 def load_workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
     """Return the class of the plan's workload, or else of the target's first."""
-    name = plan.workload or next(iter(target.workloads), "")
+    name = plan.workload or next(iter(list_workloads(target) if isinstance(target, Target) else target.workloads), "")
     if not name:
         client = target.client_class() if isinstance(target, Target) else None
         fitting = [workload for workload in list_registered("workloads") if client is None or supports_workload(client, workload)]

@@ -3,29 +3,25 @@
 Runs       nothing: the system is already running (--compose, --containers, --label, --ssh-hosts)
 Ready      the program has connected to the node and, if it declares `ready`, answers that with true
 Primary    the nodes for which the program answers `primary` with true, if it declares that
-Options    client, port; the program inherits the environment of `splitbrain run`
+Options    client, args, port; the program inherits the environment of `splitbrain run`
 Log        what the program writes to stderr is quoted in errors
 """
 
 from __future__ import annotations
 
-import asyncio
-import os.path
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.decisions.primary_support import NoPrimary
-from splitbrain.harness.core.error_words import name_error
-from splitbrain.harness.core.errors import NotLeader, SetupError, UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.settings.durations import AssumedSeconds
 from splitbrain.harness.core.settings.options import Option
-from splitbrain.targets.program.client import DOCS_PAGE, PRIMARY, READY, ProgramClient, build_client_class, try_behind_gate
-from splitbrain.targets.program.status import RoleClients, ask_status
-
-OPEN_TIMEOUT_S = 4.0  # shorter than the run's timeout for a call of `ready`
+from splitbrain.targets.program.client import ProgramClient, build_client_class, explain_uncounted_copies, try_behind_gate
+from splitbrain.targets.program.launch import Launch, split_arguments
+from splitbrain.targets.program.status import RoleClients, check_ready, explain_undeclared_primary, request_set_up
 
 
 class Program(Target):
@@ -35,6 +31,7 @@ class Program(Target):
     title: ClassVar[str] = "a running system, accessed through a client program in any language: --client FILE"
     options: ClassVar[Mapping[str, Option]] = {
         "client": Option("", "client program; one process is started per client"),
+        "args": Option("", "its arguments, with a shell's quoting"),
         "port": Option(0, "port of the system on each node"),
     }
     failover_s: ClassVar[float] = AssumedSeconds(2.0)
@@ -52,6 +49,7 @@ class Program(Target):
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
         self.ports = {"client": int(self.opt["port"])} if self.opt["port"] else {}  # type: ignore[misc]
+        self._launch = Launch(split_arguments(self.opt.get("args", "")))
         self._client: type[ProgramClient] | None = None
         self._roles = RoleClients()
 
@@ -64,50 +62,33 @@ class Program(Target):
                 )
             if not self.opt["port"]:
                 raise UsageError("the system's port was not given", way_out="add -o port=PORT, such as -o port=6379")
-            self._client = build_client_class(str(self.opt["client"]))
+            self._client = build_client_class(str(self.opt["client"]), self._launch)
         return self._client
 
     def explain_unconfined(self) -> str:
         """Return why the program cannot be kept from the original of a copy, or "" if it can."""
-        return try_behind_gate(self.client_class().program)
+        return try_behind_gate(self.client_class().program, self._launch)
 
     async def ready(self, access: Access) -> str | None:
         """Return None if the program can connect to the node and finds it ready, else the reason."""
-        client = self.client_class()(access)
-        try:
-            await asyncio.wait_for(client.open(), OPEN_TIMEOUT_S)
-            if READY in client.status_requests and not await ask_status(client, READY):
-                return f"{client.program} answers `ready` with false"
-        except TimeoutError:
-            return f"{client.program} has not answered `open`{client.format_startup_stderr()}"
-        except (SetupError, NotLeader):
-            raise
-        except Exception as error:  # any error that the program reports
-            return str(error) or name_error(error)
-        finally:
-            await client.close()
-        return None
+        return await check_ready(self.client_class()(access))
+
+    async def set_up(self, site: Site) -> None:
+        """Let the program create what its clients need."""
+        await request_set_up(self.client_class(), [self.access(node, site) for node in site.nodes])
 
     async def read_settings(self, access: Access) -> None:
         """Ask for the primary once before the load, so that a malformed answer ends the run there."""
         await self.primaries(access.site)
 
     def explain_unseen_doubles(self, workload: str) -> str | None:
-        """Return "" for a set, whose read lists each copy, and the reason for keys that are written once."""
-        if workload == "write-once":
-            return "a register holds one value; --workload set counts them, if `elements` returns each copy"
-        return "" if workload == "set" else None
+        """Return why the final reads cannot count doubled writes, "" if they can, or None if that does not apply."""
+        return explain_uncounted_copies(workload)
 
     def explain_no_primary(self) -> NoPrimary | None:
         """Return why no primary can be named, or None if the program declares the request."""
-        if PRIMARY in self.client_class().status_requests:
-            return None
-        reason = f"{os.path.basename(self.opt['client'])} does not list `primary` in its answer to `describe`"
-        return NoPrimary(reason, f"let it answer that request ({DOCS_PAGE})")
+        return explain_undeclared_primary(self.client_class())
 
     async def primaries(self, site: Site) -> Sequence[str]:
         """Return the nodes that the program finds to be primary."""
-        if self.explain_no_primary() is not None:
-            return ()
-        questions = (self._roles.is_primary(self.client_class(), self.access(node, site)) for node in site.nodes)
-        return [node.name for node, claims in zip(site.nodes, await asyncio.gather(*questions), strict=True) if claims]
+        return await self._roles.find_primaries(self.client_class(), [self.access(node, site) for node in site.nodes])

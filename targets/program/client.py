@@ -12,6 +12,7 @@ import contextlib
 import functools
 import inspect
 import os
+import shlex
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, cast
 
@@ -22,15 +23,17 @@ from splitbrain.harness.clusters.clients.original_addresses import get_program_r
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.targets.program.launch import PLAIN_LAUNCH, Launch
 from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHARS, ClientProcess, run_one_request
 
 DESCRIBE_TIMEOUT_S, START_TIMEOUT_S, FIRST_REQUEST_ID = 10.0, 30.0, 1
 UNSUPPORTED_CAPABILITIES = ("Watch", "WatchedKeys", "InteractiveTransactions")  # they need more than a request and an answer
 PRIMARY, READY = STATUS_REQUESTS = ("primary", "ready")  # a program gets these only if `describe` lists them
+SET_UP = "setup"  # likewise
 WORKLOAD_OPTIONS = "workload_options"  # likewise this field of `open`
-EXTRAS = (*STATUS_REQUESTS, WORKLOAD_OPTIONS)
+EXTRAS = (*STATUS_REQUESTS, SET_UP, WORKLOAD_OPTIONS)
 DESCRIBE_REQUEST = '{"id":1,"do":"describe"}'
 DOCS_PAGE = "docs/guides/any-language.md"
 
@@ -38,13 +41,13 @@ DOCS_PAGE = "docs/guides/any-language.md"
 class _StartingProgram:
     """A program that is starting and connecting. If its operation times out first, the next client of the same node takes it over."""
 
-    def __init__(self, program: str, open_fields: Mapping[str, Any], route: Route | None) -> None:
+    def __init__(self, program: str, launch: Launch, open_fields: Mapping[str, Any], route: Route | None) -> None:
         self.process: ClientProcess | None = None
-        self.task = asyncio.ensure_future(self._open(program, open_fields, route))
+        self.task = asyncio.ensure_future(self._open(program, launch, open_fields, route))
         self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # retrieve the exception, since nobody may await it
 
-    async def _open(self, program: str, open_fields: Mapping[str, Any], route: Route | None) -> ClientProcess:
-        self.process = await ClientProcess.start(program, route)
+    async def _open(self, program: str, launch: Launch, open_fields: Mapping[str, Any], route: Route | None) -> ClientProcess:
+        self.process = await ClientProcess.start(program, launch, route)
         try:
             await asyncio.wait_for(_send_request(program, self.process, FIRST_REQUEST_ID, "open", open_fields), START_TIMEOUT_S)
         except TimeoutError as error:
@@ -61,11 +64,15 @@ class ProgramClient:
 
     starting: node -> programs that are still starting after their operation gave up waiting.
     status_requests: those of STATUS_REQUESTS that the program declares.
+    own_options: the options that a system file declares for it, with their values.
     """
 
     errors: ClassVar[ErrorTable] = ErrorTable(())
     program: ClassVar[str]
+    launch: ClassVar[Launch] = PLAIN_LAUNCH
+    own_options: ClassVar[Mapping[str, Any]] = {}
     status_requests: ClassVar[tuple[str, ...]] = ()
+    wants_set_up: ClassVar[bool] = False
     wants_workload_options: ClassVar[bool] = False
     starting: ClassVar[dict[str, list[_StartingProgram]]]
 
@@ -77,7 +84,7 @@ class ProgramClient:
         """Start the program, and let it connect."""
         waiting = self.starting.setdefault(self.access.node.name, [])
         route = get_program_route(self.access.site) or await self._keep_from_strangers()
-        opening = waiting.pop(0) if waiting else _StartingProgram(self.program, self._build_open_request(), route)
+        opening = waiting.pop(0) if waiting else _StartingProgram(self.program, self.launch, self._build_open_request(), route)
         try:
             # If the op times out, the program continues to start, and the node's next client takes it over.
             self.process = await asyncio.shield(opening.task)
@@ -93,14 +100,18 @@ class ProgramClient:
         site = with_defaults(self.access.site, SiteDefaults)
         if site.divert is None:
             return None
-        if await asyncio.to_thread(try_behind_gate, self.program) != "":
+        if await asyncio.to_thread(try_behind_gate, self.program, self.launch) != "":
             site.pin_endpoints()
             return None
         return cast(Route, site.divert)
 
+    def get_port(self, node: Node) -> int:
+        """Return the system's port on a node."""
+        return int(self.access.options["port"])
+
     def _build_open_request(self) -> dict[str, Any]:
-        host, port = self.access.endpoint(int(self.access.options["port"]))
-        nodes = {node.name: list(self.access.site.endpoint(node, int(self.access.options["port"]))) for node in self.access.site.nodes}
+        host, port = self.access.endpoint(self.get_port(self.access.node))
+        nodes = {node.name: list(self.access.site.endpoint(node, self.get_port(node))) for node in self.access.site.nodes}
         fields: dict[str, Any] = {
             "node": self.access.node.name,
             "host": host,
@@ -108,6 +119,8 @@ class ProgramClient:
             "nodes": nodes,
             "timeout_s": self.access.timeout_s,
         }
+        if self.own_options:
+            fields["options"] = dict(self.own_options)
         if self.wants_workload_options:
             fields[WORKLOAD_OPTIONS] = dict(self.access.workload_options)
         return fields
@@ -155,14 +168,15 @@ def parse_answer(line: bytes, request_id: int, program: str) -> Any:
     return Result(answer["ok"], answer["ext"]) if "ext" in answer else answer["ok"]
 
 
-def build_client_class(program: str) -> type[ProgramClient]:
+def build_client_class(program: str, launch: Launch = PLAIN_LAUNCH) -> type[ProgramClient]:
     """Return a client class with the methods of the capabilities that the program declares. Raise UsageError if it declares none."""
-    declared = query_capabilities(program)
+    declared = query_capabilities(program, launch)
     capabilities = [name for name in declared if name not in EXTRAS]
     if not capabilities:
         raise UsageError(f"{program} named no capability, only {' and '.join(declared)}", way_out=f"add one, such as Set: {DOCS_PAGE}")
-    body: dict[str, Any] = {"program": program, "starting": {}, "capability_methods": {}}
+    body: dict[str, Any] = {"program": program, "launch": launch, "starting": {}, "capability_methods": {}}
     body["status_requests"] = tuple(name for name in STATUS_REQUESTS if name in declared)
+    body["wants_set_up"] = SET_UP in declared
     body["wants_workload_options"] = WORKLOAD_OPTIONS in declared
     for name in capabilities:
         capability = CAPABILITIES[name]
@@ -188,13 +202,17 @@ def _build_method(capability: str, method: str, signature: Any) -> Callable[...,
     return call
 
 
-def query_capabilities(program: str) -> list[str]:
+@functools.cache  # an assessment resolves its plan several times for each row
+def query_capabilities(program: str, launch: Launch) -> tuple[str, ...]:
     """Send `describe` to the program, and return its capabilities and status requests. Raise UsageError for any other answer."""
-    hint = f"{DOCS_PAGE} describes the protocol. To see the program's answer: echo '{DESCRIBE_REQUEST}' | {program}"
+    command = shlex.join([program, *launch.arguments])
+    hint = f"{DOCS_PAGE} describes the protocol. To see the program's answer: echo '{DESCRIBE_REQUEST}' | {command}"
     try:
-        line, stderr_note = run_one_request(program, DESCRIBE_REQUEST.encode(), DESCRIBE_TIMEOUT_S)
+        line, stderr_note = run_one_request(program, DESCRIBE_REQUEST.encode(), DESCRIBE_TIMEOUT_S, launch)
     except OSError as error:
-        hint = f"chmod +x {program}; a script needs a shebang line, such as #!/usr/bin/env node" if os.path.isfile(program) else hint
+        hint = "correct its path, or install it"
+        if os.path.isfile(program):
+            hint = f"chmod +x {shlex.quote(program)}; a script needs a shebang line, such as #!/usr/bin/env node"
         raise UsageError(f"{program} cannot be started: {error.strerror}", way_out=hint) from error
     if not line:
         raise UsageError(f"{program} did not answer `describe` within {DESCRIBE_TIMEOUT_S:g} s{stderr_note}", way_out=hint)
@@ -206,17 +224,24 @@ def query_capabilities(program: str) -> list[str]:
         supported = ", ".join(name for name in (*CAPABILITIES, *EXTRAS) if _is_supported(name))
         problem = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
         raise UsageError(f"{program} named {problem}", way_out=f"available: {supported}")
-    return [str(name) for name in declared]
+    return tuple(map(str, declared))
 
 
 @functools.cache
-def try_behind_gate(program: str) -> str:
+def try_behind_gate(program: str, launch: Launch) -> str:
     """Return why a working program cannot run behind a gate, or "" if it can."""
     if reason := explain_missing_gate():
         return reason
     with contextlib.closing(ConnectGate(lambda host, port: (host, port))) as gate:
-        line, _ = run_one_request(program, DESCRIBE_REQUEST.encode(), DESCRIBE_TIMEOUT_S, gate.enter)
+        line, _ = run_one_request(program, DESCRIBE_REQUEST.encode(), DESCRIBE_TIMEOUT_S, launch, gate.enter)
     return "" if line else "it does not start under a seccomp filter, which rules out sudo and snaps"
+
+
+def explain_uncounted_copies(workload: str) -> str | None:
+    """Return "" for a set, whose read lists each copy of a doubled write, and the reason for keys that are written once."""
+    if workload == "write-once":
+        return "a register holds one value; --workload set counts them, if `elements` returns each copy"
+    return "" if workload == "set" else None
 
 
 def _is_supported(name: Any) -> bool:

@@ -19,12 +19,13 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Result, client_of
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.program.calls import CALLS, WRITE_METHODS, Call, CallContext, Expectation
-from splitbrain.targets.program.client import READY, ProgramClient, build_client_class
+from splitbrain.targets.program.client import READY, SET_UP, ProgramClient
 from splitbrain.targets.program.lossy_relay import LossyRelay
 from splitbrain.targets.program.status import ask_status
 
 TIMEOUT_S, START_TIMEOUT_S = 5.0, 30.0  # a program in Java may be compiled at its start
 RETRY_INTERVAL_S = 0.2
+PREFIX = "splitbrain-check-"
 NOT_CHECKED = (
     "not checked, because the write did not go to the address that the client was given. If the client follows addresses that servers "
     "advertise, faults on its connections miss it"
@@ -39,9 +40,8 @@ class StepResult(NamedTuple):
     warning: str = ""
 
 
-async def check_contract(program: str, address: str) -> AsyncIterator[StepResult]:
+async def check_contract(cls: type[ProgramClient], address: str) -> AsyncIterator[StepResult]:
     """Run the checks in order, and yield the result of each."""
-    cls = build_client_class(program)
     capabilities = [each.__name__ for each in cls.capability_methods]  # type: ignore[attr-defined]
     yield StepResult(f"`describe` lists its capabilities: {', '.join(sorted(capabilities))}")
     yield StepResult("`open` returns fail if nothing is listening", await _check_refused_connection(cls))
@@ -50,6 +50,8 @@ async def check_contract(program: str, address: str) -> AsyncIterator[StepResult
     yield StepResult(f"it connects to {address}", "" if outcome == "ok" else outcome)
     if outcome != "ok":
         return
+    if cls.wants_set_up:
+        yield StepResult(f"`{SET_UP}` succeeds, also a second time", await _check_set_up(client))
     for name in capabilities:
         async for step in check_capability(client, name):
             yield step
@@ -91,6 +93,15 @@ async def _check_refused_connection(cls: type[ProgramClient]) -> str:
     return "" if outcome.startswith("fail") else f"it answered {outcome}"
 
 
+async def _check_set_up(client: ProgramClient) -> str:
+    """Send `setup` twice, since a run may repeat it. Return the problem, or ""."""
+    for occasion in ("at first", "the second time"):
+        outcome = await _describe_outcome(client.ask(SET_UP, {"prefix": PREFIX}), START_TIMEOUT_S)
+        if outcome != "ok":
+            return f"{occasion} it answered {outcome}"
+    return ""
+
+
 async def _check_status(client: ProgramClient, request: str) -> StepResult:
     """Check `primary` or `ready`. The node has just served the other calls, so it must be ready, but it need not be primary."""
     step = f"`{request}` returns {'true' if request == READY else 'true or false'}"
@@ -108,7 +119,7 @@ async def _check_status(client: ProgramClient, request: str) -> StepResult:
 async def check_capability(client: ProgramClient, capability: str) -> AsyncIterator[StepResult]:
     """Make each call of a capability, and yield its result."""
     capability_client = client_of(client, CAPABILITIES[capability])
-    name = f"splitbrain-check-{secrets.token_hex(4)}"
+    name = f"{PREFIX}{secrets.token_hex(4)}"
     context, ext = CallContext(name, f"{name}-2", None), dict[str, Any]()
     for call in CALLS[capability]:
         args = [*_fill_placeholders(call.given, context), *([ext.get(call.token)] if call.token else [])]
@@ -170,7 +181,7 @@ async def _check_lost_response(cls: type[ProgramClient], address: str, capabilit
         if outcome == "ok":
             relay.start_dropping()
             capability_client = client_of(client, CAPABILITIES[first_write[0]])
-            name = f"splitbrain-check-{secrets.token_hex(4)}"
+            name = f"{PREFIX}{secrets.token_hex(4)}"
             outcome = await _describe_outcome(
                 getattr(capability_client, first_write[1].method)(
                     *_fill_placeholders(first_write[1].given, CallContext(name, f"{name}-2", None))

@@ -20,6 +20,7 @@ from typing import IO
 from splitbrain.harness.clusters.clients.connect_gate import ConnectGate, Route
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
+from splitbrain.targets.program.launch import PLAIN_LAUNCH, Launch
 
 MAX_ANSWER_BYTES, MAX_QUOTED_CHARS = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
 MAX_FIRST_LINE_BYTES = 1 << 16
@@ -38,19 +39,21 @@ class ClientProcess:
         self._stderr_task = asyncio.ensure_future(self._collect_stderr())
 
     @classmethod
-    async def start(cls, program: str, route: Route | None = None) -> ClientProcess:
+    async def start(cls, program: str, launch: Launch, route: Route | None = None) -> ClientProcess:
         """Start the program in a new process group, with its watchdog. `route` decides where its connections lead."""
         gate = ConnectGate(route) if route else None
         pipe = subprocess.PIPE
         lifeline, watchdog_end = os.pipe()[::-1]
         try:
-            command = ("/bin/sh", "-c", WATCHDOG_SCRIPT, str(watchdog_end), program)
+            command = ("/bin/sh", "-c", WATCHDOG_SCRIPT, str(watchdog_end), program, *launch.arguments)
             child = await asyncio.create_subprocess_exec(
                 *command,
                 stdin=pipe,
                 stdout=pipe,
                 stderr=pipe,
                 limit=MAX_ANSWER_BYTES,
+                cwd=launch.folder,
+                env=launch.environment,
                 start_new_session=True,
                 pass_fds=(watchdog_end,),
                 preexec_fn=gate.enter if gate else None,
@@ -119,13 +122,24 @@ def kill_group(leader: int) -> None:
         os.killpg(leader, signal.SIGKILL)
 
 
-def run_one_request(program: str, request: bytes, limit_s: float, enter: Callable[[], None] | None = None) -> tuple[bytes, str]:
+def run_one_request(
+    program: str, request: bytes, limit_s: float, launch: Launch = PLAIN_LAUNCH, enter: Callable[[], None] | None = None
+) -> tuple[bytes, str]:
     """Run a program for one request. Return its first line (b"" if none came in time) and its formatted stderr.
 
     `enter` is called in the child before the program starts. Raise OSError if it cannot be started.
     """
     pipe = subprocess.PIPE
-    with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, preexec_fn=enter) as process:
+    with subprocess.Popen(
+        [program, *launch.arguments],
+        stdin=pipe,
+        stdout=pipe,
+        stderr=pipe,
+        cwd=launch.folder,
+        env=launch.environment,
+        start_new_session=True,
+        preexec_fn=enter,
+    ) as process:
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None
         try:
             with contextlib.suppress(BrokenPipeError):

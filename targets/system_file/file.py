@@ -13,13 +13,16 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.settings.durations import AssumedSeconds, parse_seconds
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.steps.bodies import check_files
-from splitbrain.harness.steps.templates import MAX_FILE_BYTES, HttpTemplate, StepError
+from splitbrain.harness.steps.templates import MAX_FILE_BYTES, HttpTemplate, StepError, suggest
 from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.targets.system_file.client_command import ClientCommand, read_client
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.item_defaults import add_defaults
+from splitbrain.targets.system_file.options import ARGUMENTS, check_option_names, read_options
 from splitbrain.targets.system_file.ports import EVERY_NODE, Ports, read_ports
 from splitbrain.targets.system_file.saved_values import check_saved_names
 from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_step, read_texts
@@ -37,7 +40,11 @@ SETTINGS = (
     "data",
     "unpromised",
     "snapshot_logs",
+    "client",
+    "options",
+    "workload",
 )
+LOAD_STEPS = ("write", "read", "list", "cas")
 TLS_FILES = ("ca", "cert", "key")
 DEFAULT_FAILOVER_S = 5.0
 
@@ -52,7 +59,7 @@ class SystemFile(NamedTuple):
     consistency: str
     failover_s: float
     majority_outage_s: float | None
-    write: Step
+    write_step: Step | None
     read: Step | None
     cas: Step | None
     primary: Step | None
@@ -66,6 +73,15 @@ class SystemFile(NamedTuple):
     listing: Step | None = None  # the step `list`
     login: Sequence[Step] = ()
     tls_name: str = ""  # the server name of the TLS handshake
+    client: ClientCommand | None = None  # it replaces LOAD_STEPS
+    options: Mapping[str, Option] = {}  # with those of `client`
+    workload: str = ""
+
+    @property
+    def write(self) -> Step:
+        """The step `write` of a file without a client program."""
+        assert self.write_step is not None
+        return self.write_step
 
     @property
     def port(self) -> int:
@@ -100,13 +116,13 @@ class SystemFile(NamedTuple):
     @property
     def steps(self) -> list[Step]:
         """All of its steps."""
-        single = filter(None, (self.write, self.read, self.listing, self.cas, self.primary, self.ready))
+        single = filter(None, (self.write_step, self.read, self.listing, self.cas, self.primary, self.ready))
         return [*single, *self.login, *self.setup, *self.cleanup, *self.maintenance.values()]
 
     @property
     def loads_by_command(self) -> bool:
         """Whether some operation of the load is a command."""
-        return any(isinstance(step.action, Command) for step in (self.write, self.read or self.listing, self.cas) if step)
+        return any(isinstance(step.action, Command) for step in (self.write_step, self.read or self.listing, self.cas) if step)
 
     def make_error(self, problem: str, hint: str) -> UsageError:
         """Return an error that names this file."""
@@ -121,10 +137,11 @@ def read_system_file(path: Path) -> SystemFile:
         for shared in ("headers", "env"):  # a mistake in these is not that of a step
             read_texts(table, shared)
         steps = {name: _read_steps(path, table, name) for name in KINDS if name != "maintenance"}
-        for name, given in (("write", steps["write"]), ("read", steps["read"] or steps["list"])):
-            if not given:
-                raise StepError(f"has no `{name}` step", f"a system file needs `write`, and `read` or `list`: {DOCS_PAGE}")
-        write, read, listing = add_defaults(steps["write"][0], next(iter(steps["read"]), None), next(iter(steps["list"]), None))
+        options = read_options(table)
+        client = read_client(table, options)
+        write, read, listing = _select_load_steps(steps, client)
+        if client is not None:
+            options[ARGUMENTS] = Option(client.arguments, "the arguments of the client program, with a shell's quoting")
         ports = read_ports(table)
         failover_s = parse_seconds(table.get("failover_s", DEFAULT_FAILOVER_S), DEFAULT_FAILOVER_S, f"{path.name}: failover_s")
         if not failover_s:
@@ -138,7 +155,7 @@ def read_system_file(path: Path) -> SystemFile:
             consistency=_read_consistency(table),
             failover_s=failover_s if "failover_s" in table else AssumedSeconds(failover_s),
             majority_outage_s=None if outage is None else parse_seconds(outage, failover_s, f"{path.name}: majority_outage_s"),
-            write=write,
+            write_step=write,
             read=read,
             listing=listing,
             login=steps["login"],
@@ -152,6 +169,9 @@ def read_system_file(path: Path) -> SystemFile:
             unpromised=_read_unpromised(table),
             maintenance=_read_actions(path, table),
             snapshot_logs=_read_snapshot_logs(table),
+            client=client,
+            options=options,
+            workload=_read_workload(table),
         )
     for step in file.steps:
         with _report_at(f"{path.name}: `{step.name}`"):
@@ -159,6 +179,7 @@ def read_system_file(path: Path) -> SystemFile:
             _check_items(file, step)
             _check_token(file, step)
             check_saved_names(file.setup, step)
+            check_option_names(step.uses, options)
     return file
 
 
@@ -188,6 +209,25 @@ def _read_steps(path: Path, table: Mapping[str, Any], name: str) -> list[Step]:
     is_sequence = name in ("setup", "cleanup", "login") and isinstance(table[name], list)
     with _report_at(f"{path.name}: `{name}`"):
         return [read_step(name, each, table) for each in (table[name] if is_sequence else [table[name]])]
+
+
+def _select_load_steps(steps: Mapping[str, Sequence[Step]], client: ClientCommand | None) -> tuple[Step | None, Step | None, Step | None]:
+    """Return `write`, `read` and `list`. Raise StepError unless the load is described once: by these, or by a client program."""
+    if client is not None:
+        if name := next(filter(steps.get, LOAD_STEPS), ""):
+            raise StepError(f"has both `client` and `{name}`", f"remove `{name}`: the client program sends the whole load")
+        return None, None, None
+    for name, given in (("write", steps["write"]), ("read", steps["read"] or steps["list"])):
+        if not given:
+            raise StepError(f"has no `{name}` step", f"a system file needs `write`, and `read` or `list`; or else `client`: {DOCS_PAGE}")
+    return add_defaults(steps["write"][0], next(iter(steps["read"]), None), next(iter(steps["list"]), None))
+
+
+def _read_workload(table: Mapping[str, Any]) -> str:
+    name: str = get_typed(table, "workload", "")
+    if name and name not in list_registered("workloads"):
+        raise StepError(f"has the unknown workload {name!r}", suggest(name, list_registered("workloads")))
+    return name
 
 
 def _read_actions(path: Path, table: Mapping[str, Any]) -> dict[str, Step]:
@@ -282,6 +322,8 @@ def _check_fit(file: SystemFile, step: Step) -> None:
             raise StepError("is an HTTP request, but the file has no `port`", "add the port inside the containers at the top: port = 8200")
     if step.on == PRIMARY and file.primary is None:
         raise StepError("is sent to the primary, but the file has no `primary` step", "add one, or remove `on`")
+    if step.name == "cleanup" and step.is_for_one_key and file.client is not None:
+        raise StepError("removes single keys, but only the client program knows those", "remove them all at once, by {prefix} or {run}")
     if step.name == "cleanup" and step.sends.isdisjoint({"key", "id", "prefix", "run"}):
         raise StepError("is not limited to the run's data", "name what it removes with {key}, {id}, {prefix} or {run}")
     if step.name == "cas" and step.sends.isdisjoint({"old", "version"}):

@@ -19,6 +19,7 @@ EVERYWHERE = ("run", "prefix", "node", "address")
 OF_OPERATIONS = ("key", "value", "old", "version")
 OF_APPLICATIONS = ("id", "token", "page", "offset", "cursor")
 SAVED = "setup."  # begins the name of a value that `setup` has saved
+OPTION = "options."  # begins that of an option of the file
 BASE64 = ".base64"
 KEY_HASHES = ("key.uuid", "key.number")
 NUMBER_LIMIT = 2**53  # JSON parsers round larger numbers
@@ -52,8 +53,8 @@ def check_names(used: Collection[str], own: Collection[str]) -> None:
     """Raise StepError for a name that has no value in a step. `own` has the names that only such steps have."""
     known = [*own, *EVERYWHERE]
     for name in sorted(used):
-        if name not in known and not name.startswith(("env.", SAVED)):
-            available = ", ".join(f"{{{each}}}" for each in [*known, "env.NAME"])
+        if name not in known and not name.startswith(("env.", OPTION, SAVED)):
+            available = ", ".join(f"{{{each}}}" for each in [*known, "env.NAME", "options.NAME"])
             raise StepError(f"uses {{{name}}}, which has no value there", f"available: {available}")
 
 
@@ -62,7 +63,7 @@ def look_up(values: Mapping[str, Any], placeholder: str) -> Any:
     if placeholder.endswith(BASE64):
         return encode_base64(str(look_up(values, placeholder.removesuffix(BASE64))))
     root, _, name = placeholder.partition(".")
-    if root == "unique" or placeholder.startswith(SAVED):
+    if root == "unique" or placeholder.startswith((OPTION, SAVED)):
         return values[placeholder]
     if root == "env":
         return os.environ[name]

@@ -70,6 +70,8 @@ class Rehearsal:
         await self._set_up()
         if self._file.login:
             await self._insist("`login`", partial(self._runner.sessions.obtain, self._clients[0].access))
+        if self._file.client is not None:  # the load has no steps
+            return
         written = await self._check_writes()
         for client in self._clients:
             await self._expect(client, f"{self._runner.run_id}-unwritten", None, "for a key that was never written")

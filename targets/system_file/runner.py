@@ -9,7 +9,7 @@ import re
 import ssl
 import uuid
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -25,7 +25,7 @@ from splitbrain.targets.system_file.acknowledgements import UsualReplies
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, run_command
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.key_log import KeyLog
-from splitbrain.targets.system_file.placeholders import SAVED, encode_base64, look_up
+from splitbrain.targets.system_file.placeholders import OPTION, SAVED, encode_base64, look_up
 from splitbrain.targets.system_file.ports import select_port
 from splitbrain.targets.system_file.replies import FAIL, NOT_LEADER, OK, UNDECLARED, ItemId, Reply, classify, to_id
 from splitbrain.targets.system_file.saved_values import may_be_secret, select_saved
@@ -87,8 +87,9 @@ class UndeclaredReply(Indefinite):
 class Runner:
     """Runs one file's steps. Creating it raises UsageError if a variable or a TLS file is missing."""
 
-    def __init__(self, file: SystemFile) -> None:
+    def __init__(self, file: SystemFile, options: Mapping[str, Any]) -> None:
         self.file, self.run_id = file, ""
+        self.options = {OPTION + name: value for name, value in options.items()}  # by placeholder
         self.key_log: KeyLog | None = None
         self._saved: dict[str, ItemId] = {}  # by placeholder
         self._primary: Node | None = None  # where steps with on = "primary" go, until one does not succeed
@@ -214,7 +215,8 @@ class Runner:
         run_id = self.run_id or access.site.run_id
         if unknown := select_saved(step.uses) - self._saved.keys():
             raise Definite(f"not sent: `{step.name}` needs {{{min(unknown)}}}, which only the run's own `setup` can give")
-        values = {**given, **self._saved, "run": run_id, "prefix": f"{run_id}-", "node": name_node(access), "token": session.token}
+        values = {**given, **self.options, **self._saved}
+        values |= {"run": run_id, "prefix": f"{run_id}-", "node": name_node(access), "token": session.token}
         if "address" in step.uses:
             values["address"] = access.site.address(access.node)
         if isinstance(step.action, HttpTemplate):
@@ -264,10 +266,15 @@ def _register_variables(file: SystemFile) -> None:
             register_secrets(text.rpartition(" ")[2] for text in logins)
             if step.name == "login":
                 register_secrets(in_json or in_form for in_json, in_form in _PASSWORD_FIELD.findall(step.action.body))
-        for name in sorted(each.removeprefix("env.") for each in step.uses if each.startswith("env.")):
-            if name not in os.environ:
-                raise file.make_error(f"`{step.name}` needs the environment variable {name}, which is not set", f"export {name}=...")
-            register_secrets([os.environ[name], encode_base64(os.environ[name])])
+        require_variables(file, step.name, step.uses)
+
+
+def require_variables(file: SystemFile, key: str, placeholders: Iterable[str]) -> None:
+    """Mask the variables among the placeholders of one of the file's keys. Raise UsageError if one is not set."""
+    for name in sorted(each.removeprefix("env.") for each in placeholders if each.startswith("env.")):
+        if name not in os.environ:
+            raise file.make_error(f"`{key}` needs the environment variable {name}, which is not set", f"export {name}=...")
+        register_secrets([os.environ[name], encode_base64(os.environ[name])])
 
 
 def _load_tls(file: SystemFile) -> ssl.SSLContext:

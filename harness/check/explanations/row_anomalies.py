@@ -42,10 +42,20 @@ LAGGING_READS = Fix(
 def explain_row_anomalies(results: Results) -> None:
     """Fill `staleness` and extend `fixes`, if the run is a row of an assessment. The fixes of known settings must have been selected."""
     if ROW_READS not in results.checkers:
+        if "two-primaries" in results.checkers:  # only a row has that checker
+            results.staleness = _read_register_staleness(results)
         return
     if facts := results.checkers[ROW_READS].get("facts"):
         results.staleness = msgspec.convert(facts, Staleness)
     results.fixes += [*_list_rejoin_fixes(results), *_list_read_fixes(results)]
+
+
+def _read_register_staleness(results: Results) -> Staleness | None:
+    """Return what a workload of registers has measured itself, or None if the workload is another, or no read succeeded."""
+    facts = results.checkers.get("staleness", {}).get("facts") or {}
+    if not facts.get("reads") or "seconds" not in facts:
+        return None
+    return Staleness(facts["reads"], facts["behind"], round(facts["seconds"]["least"]["1"], 3))
 
 
 def _list_rejoin_fixes(results: Results) -> Iterator[Fix]:

@@ -15,6 +15,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.secrets.masking import mask_option
@@ -185,6 +186,8 @@ def _get_option_default(target: str, option: str) -> str:
     from splitbrain.harness.core.decisions.target_loading import load_target_class
     from splitbrain.harness.core.protocols.target import get_declared_options
 
+    if has_toml_suffix(target):  # the file may have changed since the run
+        return ""
     try:
         declared = get_declared_options(load_target_class(target))
     except SplitbrainError:  # a file that is no longer there
@@ -200,7 +203,8 @@ def summarize_settings(plan: Plan) -> dict[str, Any]:
         for name, value in plan.target_options.items()
         if value not in ("", None) and not str(value).startswith("env:") and str(value) != _get_option_default(plan.target, name)
     }
-    target, options = Path(plan.target).name, mask_option(options_set)
+    path, options = Path(plan.target), mask_option(options_set)
+    target = path.stem if has_toml_suffix(plan.target) else path.name
     urls = {"urls": list(plan.attach.urls)} if plan.urls else {}
     return {"target": target, "workload": plan.workload, "nodes": plan.nodes, "options": options, "seconds": plan.time_limit, **urls}
 

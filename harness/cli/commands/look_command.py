@@ -38,7 +38,7 @@ from splitbrain.harness.run.preparation.run_commands import (
     list_project_options,
     narrow_selection,
 )
-from splitbrain.harness.run.preparation.selection import explain_no_system, find_main_unknown_cluster
+from splitbrain.harness.run.preparation.selection import explain_no_system, find_main_unknown_cluster, list_containers_to_describe
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,
     SystemReport,
@@ -131,7 +131,7 @@ def _show_project(request: Request, facts: Facts, as_json: bool, details: bool) 
             for line in _format_further_tests(request, detection, details):
                 print(escape_line(line))
         if not plan.target and not plan.ssh:
-            for line in _format_unknown_services(plan, facts.project):
+            for line in _format_unknown_services(request, facts.project):
                 print(escape_line(line), flush=True)
     if plan.target and not detection.systems:
         way_out = "fix its `recognise` or `ports` (docs/guides/write-a-target.md), or omit the target to detect all known systems"
@@ -158,20 +158,19 @@ def _show_database(detection: ProjectReport, database: SystemReport) -> None:
         detection.beside.pop(row.name, None)
 
 
-def _format_unknown_services(plan: Plan, project: ProjectReport) -> Iterator[str]:
+def _format_unknown_services(request: Request, project: ProjectReport) -> Iterator[str]:
     """Yield a line for each data service that no target knows, and the draft of a system file for the project's main one."""
     for service in project.unknown_services:
         kind = "a cluster" if service.is_cluster else "a data service"
         folders = f", with data in {', '.join(service.data_folders)}" if service.data_folders else ""
         uses = f"; it uses {', '.join(service.uses)}" if service.uses else ""
         yield f"{service.title} is {kind} of an unknown system{folders}{uses}"
-    cluster = find_main_unknown_cluster(project)
-    if not project.systems:
-        yield from format_starting_file(project.unknown, list_project_options(plan))
-    elif cluster is not None:
+    if project.systems:
+        if find_main_unknown_cluster(project) is None:
+            return
         yield from ("The commands above do not test that cluster, so a run that names no target or service is refused.", "")
-        members = [container for container in project.unknown if container.name in cluster.containers]
-        yield from format_starting_file(members, list_project_options(plan))
+    offline = ("--offline",) if request.plan.offline else ()
+    yield from format_starting_file(list_containers_to_describe(project), msgspec.structs.replace(request, other_options=offline))
 
 
 def _add_system_commands(request: Request, system: SystemReport, project: ProjectReport) -> None:

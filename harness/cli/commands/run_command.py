@@ -18,6 +18,7 @@ from splitbrain.harness.cli.commands.check_command import report_to_ci, write_ju
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import split_urls
+from splitbrain.harness.cli.diagnostics.starting_file import write_starting_file
 from splitbrain.harness.cli.options import split_list_option
 from splitbrain.harness.cli.output_files import JUNIT, check_output_file
 from splitbrain.harness.cli.plan_options import (
@@ -39,6 +40,7 @@ from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import list_other_options
+from splitbrain.harness.run.preparation.selection import UnknownSystemError
 from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.kinds import CRASH_SWEEP, identify_run
 from splitbrain.harness.store.plan import Plan
@@ -75,7 +77,7 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
             run, plan = build_scenario_run(suite, options, explicit, resources), Plan(suite.source)
         else:
             request, commands_allowed = _make_request(options, explicit)
-            run = prepare_assessment_or_run(request, options.get("accept", ""), quiet, resources)
+            run = _prepare_or_draft(request, options.get("accept", ""), quiet, resources)
             plan = run.make_plan()
             if is_system_file(request.plan.target):
                 print_expectations(request.plan, names_workload=isinstance(run, Decision))
@@ -95,6 +97,14 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
     if isinstance(run, Assessment):
         return _assess_and_report(run, plan, bool(options["json"]), details, options["junit"], html, resources.close)
     return report_run(partial(single_run.complete_run, run), plan, bool(options["json"]), details, options["junit"], html)
+
+
+def _prepare_or_draft(request: Request, accept_file: str, quiet: bool, resources: ExitStack) -> Assessment | Decision:
+    """Return what the request leads to. If its system is unknown, write a draft of a system file before the run is refused."""
+    try:
+        return prepare_assessment_or_run(request, accept_file, quiet, resources)
+    except UnknownSystemError as refusal:
+        raise write_starting_file(refusal, request) from refusal
 
 
 def _assess_and_report(

@@ -102,10 +102,9 @@ def _show_target(name: str) -> int:
     code = _show_options(cls, "target", "-o", get_declared_options(cls))
     print(f"\nworkloads: {', '.join(cls.workloads) or 'choose one with --workload'}")
     try:
-        client = cls(read_target_options(cls, {})).client_class()
+        # A system file refuses all workloads but its own, and showing it must not start its program.
+        client = None if issubclass(cls, FileTarget) else cls(read_target_options(cls, {})).client_class()
     except (LookupError, ImportError, SplitbrainError):  # no client is defined yet, or its library is not installed
-        client = None
-    if issubclass(cls, FileTarget):  # it refuses all workloads but its own
         client = None
     if client is not None and (others := [each for each in list_supported_workloads(client) if each not in cls.workloads]):
         print(f"its client {'also supports' if cls.workloads else 'supports'}: {', '.join(others)}")

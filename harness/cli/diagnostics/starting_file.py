@@ -1,18 +1,26 @@
-"""Drafts a system file for a project in which no known system was detected. `look` prints it."""
+"""Drafts a system file for a project in which no known system was detected. `look` prints it, and `run` writes it."""
 
 from __future__ import annotations
 
+import itertools
 import json
 import os.path
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import NamedTuple
 
+from splitbrain.harness.cli.diagnostics.draft import write_new_file
+from splitbrain.harness.cli.system_files import is_system_file
 from splitbrain.harness.clusters.survey.entry_points import find_entry_program
 from splitbrain.harness.clusters.survey.known_stores import STORE_OF_PROGRAM, KnownStore
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.run.preparation.run_commands import format_file_command
+from splitbrain.harness.run.preparation.selection import UnknownSystemError
 
 LAUNCHERS = frozenset({*SHELLS, *INIT_PROGRAMS, "sleep"})
 # These run somebody else's program, so their names say nothing about the system.
@@ -33,12 +41,57 @@ HTTP_STEPS = (
     *(f"# {step}" for step in COMMAND_STEPS),
 )
 SERVERS_WITHOUT_HTTP = {program: store for program, store in STORE_OF_PROGRAM.items() if store.port}
-PROGRAM_GUIDE = "docs/guides/any-language.md"
+FILE_GUIDE, PROGRAM_GUIDE = "docs/guides/any-system.md", "docs/guides/any-language.md"
 ADDRESS_ADVICE = "It must connect only to the addresses that it is given: in a copy, one that a server advertises may be the original's."
 
 
-def format_starting_file(containers: Iterable[Container], project_options: Sequence[str]) -> list[str]:
-    """Return the lines that show a system file for the program that most containers run, or [] if none listens on a port."""
+PROGRAM_STEPS = (
+    f"# Or, in place of `write` and `read`, a client program in any language ({PROGRAM_GUIDE}):",
+    '# client = "./client"',
+    f"# {ADDRESS_ADVICE}",
+)
+
+
+class Draft(NamedTuple):
+    """A system file to start from. `task` is what the user must do before it can run."""
+
+    name: str
+    lines: Sequence[str]
+    task: str = f"fill in its requests ({FILE_GUIDE})"
+
+
+def format_starting_file(containers: Iterable[Container], request: Request) -> list[str]:
+    """Return the lines that show a draft, or [] if there is none."""
+    if (draft := draft_system_file(containers)) is None:
+        return []
+    file = f"{draft.name}.toml"
+    introduction = f"To test {draft.name} as a data store, save this as {file} and {draft.task}:"
+    return [introduction, "", *(f"  {line}" for line in draft.lines), "", f"Then run: {format_file_command(file, request)}"]
+
+
+def write_starting_file(refusal: UnknownSystemError, request: Request) -> SetupError:
+    """Write a draft into the current folder, under a name that no file has. Return the refusal with the next command.
+
+    If an earlier draft is there, the user may have filled it in, so that is named instead.
+    """
+    if (draft := draft_system_file(refusal.containers)) is None:
+        return refusal
+    names = itertools.chain([draft.name], (f"{draft.name}-{number}" for number in itertools.count(2)))
+    path = next(path for name in names if not os.path.lexists(path := Path(f"{name}.toml")) or is_system_file(str(path)))
+    command = format_file_command(str(path), request)
+    if path.exists():
+        outcome, hint = f"{path} is a system file already, and was not changed", f"if it describes this system, run: {command}"
+    else:
+        try:
+            write_new_file(path, "".join(f"{line}\n" for line in draft.lines))
+        except UsageError as error:
+            return SetupError(refusal.seen, error.seen, refusal.way_out)
+        outcome, hint = f"a draft of its system file is now in {path}", f"{draft.task}, then run: {command}"
+    return SetupError(refusal.seen, f"nothing was tested; {outcome}", "; or ".join([hint, *refusal.alternatives]))
+
+
+def draft_system_file(containers: Iterable[Container]) -> Draft | None:
+    """Return a draft for the program that most containers run, or None if none listens on a port."""
     by_program: dict[str, list[Container]] = defaultdict(list)
     proxies: set[str] = set()
     for container in containers:
@@ -47,31 +100,18 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
         elif container.ports:
             by_program[_name_program(container)].append(container)
     if not by_program:
-        return []
+        return None
     program, members = max(by_program.items(), key=lambda each: len(each[1]))
-    known = _find_server_without_http(members)
-    if known is not None and known.workload:
-        return _advise_on_broker(known)
-    name = _name_system(program, members[0])
-    services = sorted({each.service or each.name for each in members})
+    name, known = _name_system(program, members[0]), _find_server_without_http(members)
+    services = f"services = {json.dumps(sorted({each.service or each.name for each in members}))}"
     if known is None:
-        steps = [_format_port(members), *HTTP_STEPS]
-        alternatives = [f"To send HTTP requests through {proxy}, add --via {proxy}:PORT" for proxy in sorted(proxies)]
-    else:
-        port = f"port = {known.port}" if all(known.port in member.ports for member in members) else _format_port(members)
-        steps = [port, f"# The clients of {known.name} do not speak HTTP. These commands run in each node's container:", *COMMAND_STEPS]
-        alternatives = [f"If its image has no client, write a client program ({PROGRAM_GUIDE}).", ADDRESS_ADVICE]
-    lines = [f"services = {json.dumps(services)}", *steps]
-    fault = "partition" if len(members) > 1 else "pause"  # one node has no peers to be partitioned from
-    command = shlex.join(["splitbrain", "run", f"{name}.toml", *project_options, "--nemesis", fault])
-    return [
-        f"To test {name} as a data store, save this as {name}.toml and fill in its requests (docs/guides/any-system.md):",
-        "",
-        *(f"  {line}" for line in lines),
-        "",
-        f"Then run: {command}",
-        *alternatives,
-    ]
+        vias = [f"# To send the load through {json.dumps(proxy)}, run with --via SERVICE:PORT." for proxy in sorted(proxies)]
+        return Draft(name, [services, _format_port(members), *HTTP_STEPS, *PROGRAM_STEPS, *vias])
+    port = f"port = {known.port}" if all(known.port in member.ports for member in members) else _format_port(members)
+    if known.workload:
+        return Draft(name, [services, port, *_list_broker_lines(known)], f"write its client program ({PROGRAM_GUIDE})")
+    explanation = f"# The clients of {known.name} do not speak HTTP. These commands run in each node's container:"
+    return Draft(name, [services, port, explanation, *COMMAND_STEPS, *PROGRAM_STEPS])
 
 
 def _find_server_without_http(members: Sequence[Container]) -> KnownStore | None:
@@ -84,11 +124,12 @@ def _find_server_without_http(members: Sequence[Container]) -> KnownStore | None
     return None
 
 
-def _advise_on_broker(broker: KnownStore) -> list[str]:
+def _list_broker_lines(broker: KnownStore) -> list[str]:
     return [
-        f"To test {broker.name}, write a client program for the workload {broker.workload} and port {broker.port} ({PROGRAM_GUIDE}).",
-        ADDRESS_ADVICE,
-        "Let it create its topics or queues with replicas, and remove them: those that a broker creates by itself may have only one.",
+        f'workload = "{broker.workload}"',
+        'client = "./client"',
+        f"# {ADDRESS_ADVICE}",
+        "# Let its `setup` create topics or queues with replicas: those that a broker creates by itself may have only one.",
     ]
 
 
@@ -105,7 +146,8 @@ def _format_port(members: Sequence[Container]) -> str:
 def _name_system(program: str, container: Container) -> str:
     """Return the program's name or, for a language's runtime, the service's without its number."""
     name = (container.service or container.name).rstrip("0123456789") if RUNTIME.fullmatch(program) else program
-    return re.sub(r"[^A-Za-z0-9]+", "-", name).strip("-") or "system"
+    name = re.sub(r"[^A-Za-z0-9]+", "-", name).strip("-")
+    return "system" if name in ("", "plan") else name  # plan.toml is never read as a system file
 
 
 def _name_program(container: Container) -> str:

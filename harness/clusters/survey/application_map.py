@@ -57,6 +57,11 @@ class ApplicationMap:
         databases = self.list_databases()
         return len(self.members) > 1 and bool(databases) and all(system.target in COORDINATORS for system in databases)
 
+    def uses_other_servers(self) -> bool:
+        """Return whether requests may reach a container besides the application's own servers and the proxies in front of them."""
+        own = {*self.members, *self._list_servers()}
+        return any(node not in own and self._services[node].kind != "proxy" for node in self._list_reached())
+
     def is_application(self) -> bool:
         """Return False if the members are a data store: a known one, or a cluster that uses at most a coordinator."""
         if not self.members or self.is_database():

@@ -1,14 +1,15 @@
-"""What the harness knows about system files: TOML files that describe a target by its requests or commands (targets/system_file/)."""
+"""What the harness knows about system files: TOML files that describe a target (targets/system_file/)."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
 from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings.options import Option
 
 LOADER = "splitbrain.targets.system_file:build_target_class"  # by name, since the harness imports no target
 
@@ -24,6 +25,8 @@ class FileTarget(Target):
     rate          its default for --rate
     role_pause_s  the shortest pause between two polls for the primary, which must leave time for the load
     disks         where its nodes keep their data
+    own_options   the options that the file declares
+    has_program   a client program sends the load
     is_on_copy    the system is removed after the run, so nothing is left in it
     """
 
@@ -31,7 +34,13 @@ class FileTarget(Target):
     rate: ClassVar[float]
     role_pause_s: ClassVar[float]
     disks: ClassVar[DiskRequest]
+    own_options: ClassVar[Mapping[str, Option]]
+    has_program: ClassVar[bool] = False
     is_on_copy = False
+
+    def list_workloads(self) -> Sequence[str]:
+        """Return all workloads that it can run, beginning with the default. This may start its client program."""
+        return self.workloads
 
     async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
         """Fetch what the final reads on these nodes need, if that takes longer than one operation may."""
@@ -47,3 +56,13 @@ class FileTarget(Target):
     def accept_run(self, workload: str, uses_entry_point: bool) -> None:
         """Take note of what the run will ask of the file. Raise UsageError if the file cannot do that."""
         raise NotImplementedError
+
+
+def list_workloads(target: Target) -> Sequence[str]:
+    """Return the workloads among which a run may choose, beginning with the default."""
+    return target.list_workloads() if isinstance(target, FileTarget) else target.workloads
+
+
+def has_step_load(target: Target) -> bool:
+    """Return whether the load consists of a file's steps, which are rehearsed before it begins."""
+    return isinstance(target, FileTarget) and not target.has_program

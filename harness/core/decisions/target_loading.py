@@ -120,7 +120,7 @@ def format_target_options(cls: type[Target], given: Mapping[str, Any]) -> list[s
     """Return the words of a command line for those options that the target declares, without secrets."""
     declared, words = get_declared_options(cls), []
     for name, value in given.items():
-        if name in declared:  # other options belong to another system in the project
+        if name in declared and (value != "" or declared[name].default != ""):  # other options belong to another system in the project
             value_text = f"{value:g}" if isinstance(value, float) else str(mask_option(value))
             words += ["-o", f"{name}=env:NAME" if declared[name].secret and not value_text.startswith("env:") else f"{name}={value_text}"]
     return words

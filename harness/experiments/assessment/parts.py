@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.check.timeline.sequences import list_sequels
-from splitbrain.harness.core.decisions.target_loading import load_target_class
+from splitbrain.harness.core.decisions.system_files import list_workloads
 from splitbrain.harness.core.failures.declaration import Design, Failure
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
@@ -23,7 +23,7 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.store.assessment import Obstacle, Part
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.resolve import has_database
+from splitbrain.harness.store.resolve import has_database, make_target
 from splitbrain.harness.store.results import Results
 
 NOT_REACHED = "the run ended before it was finished"
@@ -71,7 +71,7 @@ def set_up_row(decision: Decision, failure: Failure, former_primary: str = "") -
     plan = replace(plan, admission=replace(plan.admission, former_primary=former_primary))
     plan = _route_load(plan, decision)
     if not request.plan.workload and not request.plan.workload_options:  # such options are meant for the usual workload
-        plan = replace(plan, workload=find_loss_workload(load_target_class(plan.target).workloads) or plan.workload)
+        plan = replace(plan, workload=find_loss_workload(list_workloads(make_target(plan))) or plan.workload)
     # The limits depend on the failure's steps, and those on the system's layout, which only a set-up can tell.
     draft = set_up(replace(plan, round_limit=defaults.ROUND_LIMIT))
     design = draft.design_failure()

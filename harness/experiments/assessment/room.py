@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
@@ -133,7 +132,7 @@ def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
         return Room(1, "--keep keeps one copy")
     if not is_linux():  # `run/supervise.py` says why a fork is unsafe elsewhere
         return Room(1, "several need Linux")
-    if located.target and not has_toml_suffix(located.target) and has_own_clients(located.target):
+    if located.target and has_own_clients(located.target):
         return Room(1, "your client can be confined to only one copy at a time")
     if is_measured and not copy_series.is_engine_measurable():
         return Room(1, f"{copy_series.UNMEASURED_ENGINE}; --jobs changes that")

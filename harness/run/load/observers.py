@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.system_files import has_step_load
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.workload import Workload
@@ -156,7 +156,7 @@ class Observers:
         if parts.failures is not None:
             first_fault_s = plan.healthy if self._faults.driver.lines else None
             guards.append(partial(parts.failures.stop_if_hopeless, stop_load, first_fault_s))
-        if application is not None and not isinstance(application.running.target, FileTarget) and self._can_sample:
+        if application is not None and not has_step_load(application.running.target) and self._can_sample:
             guards.append(partial(parts.read_back.watch, parts.clients.make_sampling_workers, plan.healthy, stop_load))
         if plan.stop_on_anomaly:
             guards.append(partial(parts.early_end.stop_on_violation, stop_load))

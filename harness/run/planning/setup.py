@@ -17,7 +17,7 @@ from splitbrain.harness.core.decisions.behind import PROBE_KEY
 from splitbrain.harness.core.decisions.hazards import Hazards, assume_worst
 from splitbrain.harness.core.decisions.node_roles import expects_controllers
 from splitbrain.harness.core.decisions.primary_support import can_name_primary, explain_no_primary
-from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.system_files import FileTarget, list_workloads
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure, list_failure_names
 from splitbrain.harness.core.failures.declaration import Design
@@ -119,7 +119,8 @@ class Setup(NamedTuple):
     def get_promised_model(self) -> str:
         """Return the model that the load is held to, or "" for the workload's own."""
         model = get_promised_model(self.load_target, self.workload, self.options)
-        if self.application is None or isinstance(self.application, FileTarget):
+        promise = get_promise(self.load_target, self.workload, self.options)
+        if self.application is None or (promise is not None and promise.model):
             return model
         # A client program says nothing about it, and an ordinary application may read from a cache or a replica.
         return "read-committed" if self.workload.needs(self.options) in TRANSACTIONAL else "eventual-consistency"
@@ -295,7 +296,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
 
 def settle_workload(plan: Plan, target: Target) -> tuple[Plan, type[Workload]]:
     """Return the plan with the name of the workload that it runs, and that workload. Raise UsageError if there is none."""
-    plan = replace(plan, workload=plan.workload or choose_loss_workload(plan, target.workloads))
+    plan = replace(plan, workload=plan.workload or choose_loss_workload(plan, list_workloads(target)))
     workload = load_workload_class(plan, target)
     return replace(plan, workload=plan.workload or workload.name), workload
 

@@ -10,7 +10,6 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.survey.detection import can_detect
-from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, DiskRequest
@@ -113,10 +112,10 @@ def _loads_databases_directly(plan: Plan) -> bool:
 
 
 def _confine_clients(plan: Plan, copy: Copy) -> contextlib.AbstractContextManager[None]:
-    """Keep the clients of a named target from the original. Detected targets and system files connect only to the nodes' endpoints."""
+    """Keep the clients of a named target from the original. Detected targets and a file's steps connect only to the nodes' endpoints."""
     from splitbrain.harness.run.preparation.own_clients import has_own_clients, keep_from_original
 
-    if not plan.target or has_toml_suffix(plan.target) or not has_own_clients(plan.target):
+    if not plan.target or not has_own_clients(plan.target):
         return contextlib.nullcontext()
     return keep_from_original(make_target(plan), copy, print_progress)
 

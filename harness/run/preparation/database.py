@@ -148,6 +148,8 @@ def _select_used(project: ApplicationMap) -> DetectedSystem | None:
     databases = project.list_databases()
     if databases and not project.has_peers():
         return databases[0]
+    if not project.systems and not project.uses_other_servers():  # it can only be the data store itself
+        return None
     why = f"{project.name} seems to be a cluster of its own" if databases else f"no supported database was found behind {project.name}"
     others = f"; {_suggest_databases(project)}" if project.systems else ""
     print_notices([f"note: {why}, so the faults hit its own containers{others}"])

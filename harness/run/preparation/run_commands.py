@@ -10,10 +10,12 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.decisions.behind import select_own_options
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.planning.default_load import choose_loss_workload
+from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,
     SystemReport,
@@ -104,10 +106,22 @@ def format_assessment_command(plan: Plan, systems: Sequence[SystemReport]) -> st
 
 
 def format_named_assessment_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:
-    """Return the command that assesses only this system. A run that names its target has to ask for the assessment."""
-    plan = msgspec.structs.replace(plan, nemesis=[defaults.ASSESS])
+    """Return the command that assesses only this system. A run that names a target other than a system file has to ask for that."""
+    if not has_toml_suffix(system.target):
+        plan = msgspec.structs.replace(plan, nemesis=[defaults.ASSESS])
     parts = ["splitbrain", "run", system.target, *_list_plan_options(plan), *_list_target_options(plan, [system])]
     return shlex.join([*parts, *other_options])
+
+
+def format_file_command(file: str, request: Request) -> str:
+    """Return the request's command with a system file as its target."""
+    plan = request.plan
+    words = ["splitbrain", "run", file, *_list_plan_options(plan)]
+    if "nemesis" in request.explicit and not plan.nemesis:
+        words += ["--nemesis", defaults.NO_FAULTS]
+    if "time_limit" in request.explicit:
+        words += ["--time-limit", f"{plan.time_limit:g}"]
+    return shlex.join([*words, *request.other_options])
 
 
 def _list_plan_options(plan: Plan) -> list[str]:

@@ -6,8 +6,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from splitbrain.harness.clusters.survey.entry_points import find_entry_program
 from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts
 from splitbrain.harness.run.preparation.request import Request
@@ -23,6 +25,14 @@ from splitbrain.harness.run.preparation.unknown_services import UnknownService
 from splitbrain.harness.store.plan import Plan
 
 UNTOUCHED = "nothing was touched"
+
+
+class UnknownSystemError(SetupError):
+    """The project needs a system file. `containers` are those to draft it from, and `alternatives` what else the user could do."""
+
+    def __init__(self, seen: str, first_step: str, containers: Sequence[Container], alternatives: Sequence[str]) -> None:
+        super().__init__(seen, UNTOUCHED, "; or ".join([first_step, *alternatives]))
+        self.containers, self.alternatives = containers, alternatives
 
 
 def select_system(request: Request, facts: Facts) -> SystemReport | None:
@@ -46,7 +56,8 @@ def select_system(request: Request, facts: Facts) -> SystemReport | None:
         describe = f"describe it in a system file, for which `{look}` prints a draft (docs/guides/any-system.md)"
         sides = " or ".join(system.system for system in project.systems)
         problem = f"the project's cluster, {cluster.title}, is of a system that Splitbrain does not know"
-        raise SetupError(problem, UNTOUCHED, f"{describe}; or test only the {sides} beside it: {'; or '.join(commands)}")
+        only_sides = f"test only the {sides} beside it: {'; or '.join(commands)}"
+        raise UnknownSystemError(problem, describe, list_containers_to_describe(project), [only_sides])
     return select_only_system(project, commands)
 
 
@@ -58,6 +69,12 @@ def find_main_unknown_cluster(project: ProjectReport) -> UnknownService | None:
         if system.serving > 1 and used.isdisjoint(row.name for row in system.nodes):
             return None
     return max(clusters, key=lambda cluster: len(cluster.containers), default=None)
+
+
+def list_containers_to_describe(project: ProjectReport) -> list[Container]:
+    """Return the containers of the unknown system that most needs a system file, with the proxies. If none stands out, return all."""
+    main = find_main_unknown_cluster(project) or next((each for each in project.unknown_services if each.is_database), None)
+    return [each for each in project.unknown if main is None or each.name in main.containers or find_entry_program(each)]
 
 
 def select_only_system(project: ProjectReport, commands: Sequence[str]) -> SystemReport:
@@ -75,13 +92,13 @@ def select_only_system(project: ProjectReport, commands: Sequence[str]) -> Syste
 def explain_no_system(plan: Plan, project: ProjectReport, is_look: bool = False) -> SetupError:
     """Return the error for a project in which no system is known."""
     others = f": {format_exclusions(project.beside.items())}" if project.beside else ""
-    first_step = "describe it in a TOML file" if is_look else "`splitbrain look` prints a TOML file to start from"
-    hints = [
-        f"{first_step} (docs/guides/any-system.md)",
-        "splitbrain look … --write mydb.py creates a target template; see docs/guides/write-a-target.md",
-    ]
-    if project.application:
-        hints.insert(0, f"{format_draft_command(plan)} drafts scenarios for the application")
+    problem = f"no supported system was detected{others}"
     if plan.ssh:
-        hints = ["a run on ssh hosts needs none, since it starts its own servers: splitbrain run TARGET --ssh-hosts …"]
-    return SetupError(f"no supported system was detected{others}", UNTOUCHED, "; ".join(hints))
+        hint = "a run on ssh hosts needs none, since it starts its own servers: splitbrain run TARGET --ssh-hosts …"
+        return SetupError(problem, UNTOUCHED, hint)
+    first_step = (
+        "describe it in a TOML file" if is_look else f"describe it in a TOML file, of which `{format_look_command(plan)}` prints a draft"
+    )
+    first_step += " (docs/guides/any-system.md), or in a Python target (docs/guides/write-a-target.md)"
+    alternatives = [f"draft scenarios for the application: {format_draft_command(plan)}"] if project.application else []
+    return UnknownSystemError(problem, first_step, list_containers_to_describe(project), alternatives)

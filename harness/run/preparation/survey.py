@@ -39,7 +39,7 @@ from splitbrain.harness.clusters.survey.logins import remember_refusal, settle_l
 from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
 from splitbrain.harness.core.decisions.node_roles import Topology, describe_topology, make_target_site
 from splitbrain.harness.core.decisions.restart_evidence import Settings
-from splitbrain.harness.core.decisions.system_files import FileTarget
+from splitbrain.harness.core.decisions.system_files import FileTarget, list_workloads
 from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import (
@@ -421,9 +421,9 @@ async def _inspect_system(
         target = environment.target if isinstance(environment, _ReadySystem) else create_target(cls, system, options)
         report.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
         if isinstance(target, FileTarget):
-            report.workloads = list(cls.workloads)  # it refuses all others
+            report.workloads = list(target.list_workloads())  # it refuses all others
             target.is_on_copy = is_copy
-        report.workload = next(iter(target.workloads), "")
+        report.workload = next(iter(list_workloads(target)), "")
         site = await environment.site(system.instances, cls.ports, target.opt)
         await deadline.run(settle_logins(target, site, is_copy))
         deadline = Deadline(LAST_INSPECT_TIMEOUT_S if isinstance(environment, _ReadySystem) else INSPECT_TIMEOUT_S)

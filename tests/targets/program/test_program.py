@@ -171,7 +171,10 @@ def redis(tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("file", "needs"), [("redis.js", "node"), ("redis.go", "go"), ("redis-java", "java")])
+@pytest.mark.parametrize(
+    ("file", "needs"),
+    [("redis.js", "node"), ("redis.go", "go"), ("redis-java", "java"), ("redis.py", "python3"), ("redis.toml", "python3")],
+)
 def test_example_clients_pass_client_check(redis, tmp_path, file, needs, capsys):
     require_program(needs)
     path = CLIENTS / file

@@ -9,6 +9,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
+from splitbrain.targets.program.client import build_client_class
 from splitbrain.targets.program.contract import check_contract
 from tests.targets.programs import write_program
 
@@ -51,7 +52,7 @@ async def test_a_released_program_gets_no_new_request(tmp_path):
     target = make_target(make_plan(write_program(tmp_path, "assert request['do'] in ('describe', 'open')")))
     site = site_at_addresses(["127.0.0.1:7"], target.opt)
     assert await target.ready(target.access(site.nodes[0], site)) is None
-    assert await target.primaries(site) == ()
+    assert await target.primaries(site) == []
 
 
 @pytest.mark.timing
@@ -69,6 +70,6 @@ async def test_a_program_names_the_primary_and_the_ready_nodes(tmp_path):
 @pytest.mark.costly_after(1)
 @pytest.mark.parametrize(("primary", "ready", "is_wrong"), [("False", "True", False), ("'false'", "False", True)])
 async def test_client_check_covers_them(tmp_path, primary, ready, is_wrong):
-    results = check_contract(write_program(tmp_path, STATUS % (primary, ready)), "127.0.0.1:7")
+    results = check_contract(build_client_class(write_program(tmp_path, STATUS % (primary, ready))), "127.0.0.1:7")
     problems = {result.step: result.problem async for result in results}
     assert bool(problems["`primary` returns true or false"]) == bool(problems["`ready` returns true"]) == is_wrong

@@ -1,4 +1,4 @@
-"""The example clients in three languages test a real Redis under faults; a client that hangs is reported and leaves no process."""
+"""The example clients in four languages test a real Redis under faults; a client that hangs is reported and leaves no process."""
 
 import subprocess
 from pathlib import Path
@@ -26,7 +26,7 @@ def shop(splitbrain_compose):
 
 @pytest.mark.parametrize(
     ("file", "needs", "workload"),
-    [("redis.js", "node", "set"), ("redis.go", "go", "set"), ("redis-java", "java", "counter")],
+    [("redis.js", "node", "set"), ("redis.go", "go", "set"), ("redis-java", "java", "counter"), ("redis.py", "python3", "set")],
 )
 def test_each_example_tests_a_real_system(splitbrain_run, shop, tmp_path, file, needs, workload):
     require_program(needs)
@@ -40,6 +40,15 @@ def test_each_example_tests_a_real_system(splitbrain_run, shop, tmp_path, file, 
     result = splitbrain_run(client=path, options={"port": 6379}, compose=shop, workload=workload, **settings)
     assert result.valid
     assert not [*find_processes(str(path))]
+
+
+def test_a_system_file_names_the_client_its_workload_and_an_option(splitbrain_run, shop):
+    require_program("python3")
+    settings = {"nemesis": "pause", "interval": 3, "healthy": 2, "time_limit": 8, "seed": 7, "rate": 50}
+    result = splitbrain_run(EXAMPLES / "clients" / "redis.toml", options={"copies": 1}, compose=shop, **settings)
+    tested = result.results.tested
+    assert result.valid and (tested["target"], tested["workload"], str(tested["options"]["copies"])) == ("redis", "set", "1")
+    assert not [*find_processes(str(EXAMPLES / "clients" / "redis.py"))]
 
 
 def test_hanging_client_gives_setup_error_and_is_killed(splitbrain_run, shop, tmp_path):

@@ -10,6 +10,7 @@ from splitbrain.harness.cli.system_files import check_origin, is_system_file
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.targets.system_file.file import read_system_file
@@ -157,22 +158,24 @@ def test_an_own_run_needs_consent_only_if_its_file_has_moved(run_folder, tmp_pat
         Replay(run_folder / "plan.toml").confirm(allow_code=False)
 
 
+REQUEST = Request(Plan("", compose="p"))
+
+
 def test_the_starting_file_is_a_system_file(tmp_path):
     nodes = [Container(name=f"p_{name}_1", service=name, processes=(("tini",), ("/bin/mydb",)), ports=(7001, 7000)) for name in "ab"]
     proxy = Container(name="lb", processes=(("haproxy",),), ports=(7000,))
-    lines = format_starting_file([proxy, *nodes], ["--compose", "p"])
+    lines = format_starting_file([proxy, *nodes], REQUEST)
     (tmp_path / "mydb.toml").write_text("\n".join(line for line in lines if line.startswith("  ")))
     file = read_system_file(tmp_path / "mydb.toml")
     assert (file.services, file.port) == (["a", "b"], 7000)
-    assert "Then run: splitbrain run mydb.toml --compose p --nemesis partition" in lines
-    assert "Then run: splitbrain run mydb.toml --nemesis pause" in format_starting_file([proxy, nodes[0]], [])
+    assert "Then run: splitbrain run mydb.toml --compose p" in lines
     assert load_target(tmp_path, port=7000).recognise(proxy) is None
 
 
 @pytest.mark.parametrize("ports", [(5984, 5984), (8001, 8002)])
 def test_the_starting_file_names_neither_a_runtime_nor_its_port(tmp_path, ports):
     nodes = [Container(name=f"couch{n}", processes=(("/erts/beam.smp",),), ports=(4369, port)) for n, port in enumerate(ports)]
-    lines = format_starting_file(nodes, [])
+    lines = format_starting_file(nodes, REQUEST)
     assert "couch.toml" in lines[0]
     (tmp_path / "couch.toml").write_text("\n".join(line for line in lines if line.startswith("  ")))
     assert set(read_system_file(tmp_path / "couch.toml").ports.values()) == set(ports)
@@ -188,9 +191,8 @@ def test_the_starting_file_names_neither_a_runtime_nor_its_port(tmp_path, ports)
     ],
 )
 def test_a_known_server_without_http_gets_no_http_template(tmp_path, argv, ports, advice):
-    lines = format_starting_file([Container(name="db", processes=(argv,), ports=ports)], [])
+    lines = format_starting_file([Container(name="db", processes=(argv,), ports=ports)], REQUEST)
     assert not any("http =" in line for line in lines)
     assert any(advice in line for line in lines)
-    if draft := [line for line in lines if line.startswith("  ")]:
-        (tmp_path / "db.toml").write_text("\n".join(draft))
-        assert read_system_file(tmp_path / "db.toml").port == ports[-1]
+    (tmp_path / "db.toml").write_text("\n".join(line for line in lines if line.startswith("  ")))
+    assert read_system_file(tmp_path / "db.toml").port == ports[-1]

@@ -71,7 +71,7 @@ class LateApi(Api):
 async def api(monkeypatch, tmp_path):
     monkeypatch.setattr("splitbrain.targets.system_file.key_log.list_state_folders", lambda: [tmp_path / "state"])
     monkeypatch.setattr("splitbrain.targets.system_file.items.LISTING_PAUSE_S", 0)
-    monkeypatch.setattr("splitbrain.targets.system_file.STRAGGLER_WAIT_S", 0, raising=False)
+    monkeypatch.setattr("splitbrain.targets.system_file.described.STRAGGLER_WAIT_S", 0)
     async with open_store() as store:
         yield LateApi(store, tmp_path)
     clear_secrets()

@@ -485,7 +485,7 @@ def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkey
 def test_a_client_program_gets_rows_on_the_nodes_with_its_port(project, monkeypatch, words, faults):
     for node in NODES[1:]:
         project.seen[node] = Container(name=f"shop_{node}", processes=(("gunicorn",),), ports=(80,))
-    client = type("Client", (Etcd({}).client_class(),), {"status_requests": ()})
+    client = type("Client", (Etcd({}).client_class(),), {"status_requests": (), "program": "client"})
     monkeypatch.setattr(Program, "client_class", lambda self: client)
     monkeypatch.setattr(facts, "survey_database", lambda plan: None)
     Path("client").touch(0o755)

@@ -122,9 +122,18 @@ def test_schedule_can_aim_at_the_primary_and_the_model_stays_that_of_the_file(ch
     assert set_up(plan).plan.promised == "eventual-consistency"
 
 
-def test_missing_database_is_mentioned(choose, capsys):
-    choose([make_api()])
-    assert "no supported database" in capsys.readouterr().err
+@pytest.mark.parametrize(
+    ("containers", "is_mentioned"),
+    [
+        ([make_api("rows"), make_container("rows", 7000, "rowdb")], True),
+        ([make_api(), CACHE], True),
+        ([make_api()], False),
+        ([make_api("api2"), make_api(name="api2")], False),
+    ],
+)
+def test_missing_database_is_mentioned_only_if_another_container_could_be_it(choose, capsys, containers, is_mentioned):
+    choose(containers)
+    assert ("no supported database" in capsys.readouterr().err) == is_mentioned
 
 
 def test_proxy_is_on_the_side_of_the_clients_but_patronis_etcd_is_not(choose):

@@ -144,8 +144,8 @@ def test_a_fault_that_is_named_for_a_replay_is_the_users(project):
 
 def test_a_system_file_gets_the_default_faults_of_look(project, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix:///no/engine.sock")  # the containers are imitated
-    monkeypatch.setattr("splitbrain.targets.system_file.DescribedSystem.preflight", AsyncMock(return_value=[]))
-    monkeypatch.setattr("splitbrain.targets.system_file.DescribedSystem.primaries", AsyncMock(return_value=[]))
+    monkeypatch.setattr("splitbrain.targets.system_file.described.DescribedSystem.preflight", AsyncMock(return_value=[]))
+    monkeypatch.setattr("splitbrain.targets.system_file.described.DescribedSystem.primaries", AsyncMock(return_value=[]))
     Path("db.toml").write_text(SYSTEM_FILE)
     project.run("db.toml")
     (system,) = survey.inspect_project(project.plan.attach, {}, "db.toml").systems

@@ -65,7 +65,7 @@ def test_the_relay_is_given_no_address_that_a_stranger_can_take(site):
 @pytest.mark.parametrize("obstacle", ["", "it needs sudo"], ids=["behind a gate", "without a gate"])
 @pytest.mark.promise(name="strangers-spared")
 async def test_a_client_program_cannot_reach_a_stopped_nodes_address(site, monkeypatch, obstacle):
-    monkeypatch.setattr(program_client, "try_behind_gate", lambda program: obstacle)
+    monkeypatch.setattr(program_client, "try_behind_gate", lambda program, launch: obstacle)
     client = program_client.ProgramClient(SimpleNamespace(site=site))
     client.program = "./client"
     route = await client._keep_from_strangers()
