@@ -102,9 +102,9 @@ def _explain_rows(results: Results, request: CheckRequest, output: OutputOptions
 
     report = AssessmentReport(results)
     rows = [row for row in list_played(results) if row.findings]
-    print(report.format(in_full=not rows))
+    print("\n".join(report.format_summary(get_output_width())) if rows else report.format(in_full=True))
     for row in rows:
-        own = report.results.parts[row.part]
+        own = report.get_part(row)
         print("", report.format_title(row), "", sep="\n", flush=True)
         with isolate_failure(f"explaining {own.path}", results.path):
             print(_format_explanation(read_recorded_case(Path(own.path)), own, output.most, ""))

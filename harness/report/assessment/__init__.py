@@ -1,4 +1,4 @@
-"""The report of an assessment, which begins with a table of what each ordinary failure cost.
+"""The report of an assessment: a table of what each ordinary failure cost, and the findings.
 
 rows.py      the table's cells, and the line that is printed when a row is known
 figures.py   what those cells leave out
@@ -9,6 +9,7 @@ symptoms.py  what happened in one row, and which fixes are about it
 findings.py  the symptoms of all rows by their cause, each with its fix and cost
 remarks.py   what follows the findings: gaps, alerts and commands
 rehearsal.py  whether each fix has worked when it was tried
+screen.py    what the terminal shows of all that; brief_findings.py shortens a finding, and fitting.py keeps the bound
 report.py    the `RunReport` that lays these out; page/assessment.py renders its page
 folder.py    completes the run's folder
 """

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -14,13 +15,13 @@ from msgspec.structs import replace
 from splitbrain.harness.check.remedies import shared_data
 from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.util.node_labels import LOGGED_MARKER, label_nodes, split_quoted_output
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER, Names, label_nodes, split_quoted_output
 from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
 from splitbrain.harness.report.assessment.quotes import find_shape, tell_quotes
-from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
-from splitbrain.harness.report.assessment.rows import get_assessed, list_played
+from splitbrain.harness.report.assessment.rehearsal import WITHDRAWN, list_withdrawn
+from splitbrain.harness.report.assessment.rows import format_seconds, get_assessed, ignores_new_primary, list_played
 from splitbrain.harness.report.assessment.symptoms import NO_HARM_YET, Harm, Symptom, list_symptoms
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.store.assessed_rows import AssessedChore, AssessedRow
@@ -33,7 +34,7 @@ NEW_LINES_LABEL, MAX_NEW_LINES = "new in logs", 3
 UNKNOWN_CAUSE = "not known: no setting, answer or log line of this run is a cause that Splitbrain knows"
 UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
 UNKNOWN_COST = "not known"
-WITHDRAWN = ". This was withdrawn after its rehearsal"
+FOLLOW_PRIMARY = "find out why writes did not move to the new primary: look at its log, and at the clients' timeouts and any proxy"
 UNKNOWN_ERROR_FIX = "none is known; look whether the original logs this too"
 NOT_PROVOKED = "nothing yet: none of the failures provokes this"
 WARNING_TITLES = {
@@ -46,12 +47,17 @@ WARNING_TITLES = {
 
 
 class ToldFinding(NamedTuple):
-    """A finding in unescaped text. Its `label` is `finding N` if it makes the verdict invalid, and otherwise `warning N`."""
+    """A finding in unescaped text. Its `label` is `finding N` if it makes the verdict invalid, and otherwise `warning N`.
+
+    `fixes` are those that its `parts` tell, and `names` are the user's names for the nodes in their actions.
+    """
 
     label: str
     title: str
     fails: bool
     parts: list[Part]
+    fixes: Sequence[Fix] = ()
+    names: Names = MappingProxyType({})
 
 
 @dataclass
@@ -64,6 +70,7 @@ class _Cause:
     service: str
     symptoms: list[Symptom]
     fixes: list[Fix]
+    names: Names
     chores: list[AssessedChore] = field(default_factory=list)
 
     @property
@@ -105,20 +112,32 @@ def _list_causes(results: Results) -> list[_Cause]:
     unexplained: dict[tuple[str, Harm, str], _Cause] = {}  # by service, harm and hint
     for row in list_played(results):
         own = results.parts[row.part]
-        for symptom in list_symptoms(row, own):
-            symptom.says = label_nodes(symptom.says, own.names)
+        for symptom in _add_stall(list_symptoms(row, own), row):
+            symptom.says, symptom.hint = label_nodes(symptom.says, own.names), label_nodes(symptom.hint, own.names)
             if not symptom.fixes:
-                unexplained.setdefault((row.service, symptom.harm, symptom.hint), _Cause(row.service, [], [])).symptoms.append(symptom)
+                cause = unexplained.setdefault((row.service, symptom.harm, symptom.hint), _Cause(row.service, [], [], own.names))
+                cause.symptoms.append(symptom)
             for fix in symptom.fixes:
-                cause = explained.setdefault((row.service, fix.action), _Cause(row.service, [], []))
+                cause = explained.setdefault((row.service, fix.action), _Cause(row.service, [], [], own.names))
                 cause.fixes.append(_label_fix(fix, own))
                 if symptom not in cause.symptoms:
                     cause.symptoms.append(symptom)
     for row in list_played(results):
         own = results.parts[row.part]
         for risk in own.standing_risks:  # in the words of the first run that has found it
-            explained.setdefault((row.service, risk.action), _Cause(row.service, [], [_label_fix(risk, own)]))
+            explained.setdefault((row.service, risk.action), _Cause(row.service, [], [_label_fix(risk, own)], own.names))
     return [*_merge_equal(list(explained.values())), *unexplained.values()]
+
+
+def _add_stall(symptoms: list[Symptom], row: AssessedRow) -> list[Symptom]:
+    """Tell of a takeover that did not end the outage. No fix is rehearsed against that, so `list_symptoms` does not have it."""
+    if not ignores_new_primary(row) or row.fault_s is None:
+        return symptoms
+    says = f"{row.new_primary} became primary, but writes did not resume in the {format_seconds(row.fault_s)} that the old one was away"
+    if outage := next((symptom for symptom in symptoms if symptom.harm is Harm.OUTAGE), None):
+        outage.says = f"{outage.says}; {says}" if outage.fails else says
+        return symptoms
+    return [*symptoms, Symptom(row, Harm.OUTAGE, says, hint=FOLLOW_PRIMARY)]
 
 
 def _label_fix(fix: Fix, own: Results) -> Fix:
@@ -165,24 +184,27 @@ def _tell_chores(results: Results, causes: Sequence[_Cause]) -> list[ToldFinding
 def _tell_error(error: RepeatingError) -> ToldFinding:
     times = f"{format_count(error.count, 'time')} in {error.watched_s:.0f} s"
     parts: list[Part] = [(WHAT_LABEL, [f"{times}, while the copy was healthy and idle, {error.service}{LOGGED_MARKER}{error.lines[0]}"])]
-    if error.action:
-        parts += _advise([Fix(error.meaning, error.action, cost=error.cost)], None)
+    fixes = [Fix(error.meaning, error.action, cost=error.cost)] if error.action else []
+    if fixes:
+        parts += _advise(fixes, None, {})
     else:
         parts += [(WHY_LABEL, [UNKNOWN_CAUSE]), (NO_FIX_LABEL, [UNKNOWN_ERROR_FIX]), (COST_LABEL, [UNKNOWN_COST])]
-    return ToldFinding("", f"{error.service} keeps logging an error", False, parts)
+    return ToldFinding("", f"{error.service} keeps logging an error", False, parts, fixes)
 
 
 def _tell_chore(chore: AssessedChore, fix: Fix) -> ToldFinding:
     title = f"{chore.service} cannot {chore.work}{'' if chore.is_finding else ' in the copy'}"
-    return ToldFinding("", title, chore.fails, [(WHAT_LABEL, [chore.says]), *_advise([fix], None)])
+    return ToldFinding("", title, chore.fails, [(WHAT_LABEL, [chore.says]), *_advise([fix], None, {})], [fix])
 
 
 def _tell(cause: _Cause, results: Results) -> ToldFinding:
     happened = list(_describe_symptoms(cause.symptoms)) or [NOT_PROVOKED]
     happened += [f"it cannot {chore.work} either: {chore.says}" for chore in cause.chores]
     happened += tell_quotes(quote for symptom in cause.symptoms for quote in symptom.quotes)
-    advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms, results)
-    return ToldFinding("", _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
+    override = get_assessed(results).override
+    advice = _advise(cause.fixes, override, cause.names) if cause.fixes else _advise_without_fix(cause.symptoms, results)
+    parts = [(WHAT_LABEL, happened), *advice]
+    return ToldFinding("", _write_title(cause, results), cause.fails, parts, _order_fixes(cause.fixes), cause.names)
 
 
 def _write_title(cause: _Cause, results: Results) -> str:
@@ -196,8 +218,8 @@ def _write_title(cause: _Cause, results: Results) -> str:
     else:
         harm = WARNING_TITLES.get(worst.harm, WARNING_TITLES[Harm.OUTAGE])
     alike = [symptom for symptom in cause.symptoms if (symptom.harm, symptom.fails) == (worst.harm, worst.fails)]
-    occasion = _describe_occasion([worst.row]) if len(alike) == 1 else f"in {format_count(len(alike), 'failure')}"
-    return f"{cause.service} {harm} {occasion}"
+    others = f", and in {format_count(len(alike) - 1, 'more failure')}" if len(alike) > 1 else ""
+    return f"{cause.service} {harm} {_describe_occasion([worst.row])}{others}"
 
 
 def _describe_symptoms(symptoms: Sequence[Symptom]) -> Iterator[str]:
@@ -226,20 +248,28 @@ def _describe_occasion(rows: Sequence[AssessedRow]) -> str:
     return ", or ".join(occasions)
 
 
-def _advise(fixes: Sequence[Fix], override: Override | None) -> Iterator[Part]:
-    """Yield why it happened, and then each fix with its own cost: first those of the project, then those of the clients."""
+def _advise(fixes: Sequence[Fix], override: Override | None, names: Names) -> Iterator[Part]:
+    """Yield why it happened, and then each fix with its own cost."""
     yield WHY_LABEL, list({split_quoted_output(fix.says)[0]: fix.says for fix in fixes}.values())  # one quote of a cause is enough
-    distinct = {fix.action: fix for fix in fixes}.values()
-    for fix in sorted(distinct, key=lambda fix: fix.client):
-        yield from _describe_fix(fix, override)
+    for fix in _order_fixes(fixes):
+        yield from _describe_fix(fix, override, names)
 
 
-def _describe_fix(fix: Fix, override: Override | None) -> Iterator[Part]:
+def _order_fixes(fixes: Sequence[Fix]) -> list[Fix]:
+    """Return each once, as the first row has it: first those of the project, then those of the clients."""
+    distinct: dict[str, Fix] = {}
+    for fix in fixes:
+        distinct.setdefault(fix.action, fix)
+    return sorted(distinct.values(), key=lambda fix: fix.client)
+
+
+def _describe_fix(fix: Fix, override: Override | None, names: Names) -> Iterator[Part]:
     """Yield who must change what, and what that costs."""
+    action = label_nodes(fix.action, names)
     if fix.client:
-        yield CLIENT_FIX_LABEL, [f"{fix.action}{WITHDRAWN if fix.action in list_withdrawn(override) else ''}"]
+        yield CLIENT_FIX_LABEL, [f"{action}{WITHDRAWN if fix.action in list_withdrawn(override) else ''}"]
     else:
-        yield PROJECT_FIX_LABEL, [f"{fix.action}{locate_action(fix.action, override)}"]
+        yield PROJECT_FIX_LABEL, [f"{action}{locate_action(fix.action, override)}"]
     yield COST_LABEL, [fix.cost or UNKNOWN_COST]  # earlier releases stored some fixes without one
 
 

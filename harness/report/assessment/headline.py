@@ -1,4 +1,4 @@
-"""Writes the verdict on an assessment in one sentence: what each service does in how many of its failures."""
+"""Writes the verdict on an assessment in one sentence: the worst that a service does, and in how many of the table's rows."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from splitbrain.harness.report.assessment.rows import (
     describe_service,
     get_assessed,
     has_two_primaries,
+    ignores_new_primary,
     list_played,
     name_doubtful_recovery,
     waits_for_node,
@@ -33,35 +34,37 @@ from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService
 from splitbrain.harness.store.results import Results
 
-HARMS = {
+HARMS = {  # in the order of the findings
     LOST_WRITE: "loses writes",
-    ERASES_DATA: "has a node that erases its data",
-    CRASH: "crashes",
-    NOT_RECOVERED: "does not recover",
-    STAYS_DOWN: "has a service that stays down",
-    NO_FAILOVER: "does not fail over",
-    STEP_FAILED: "fails at a step of the override",
     LOGIN_REMOVED: "loses its password",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
     "G1a": "shows writes that it then rolls back",
+    ERASES_DATA: "has a node that erases its data",
+    CRASH: "crashes",
+    NOT_RECOVERED: "does not recover",
+    STEP_FAILED: "fails at a step of the override",
     "two-primaries": "keeps two primaries",
     "replicas-differ": "has replicas that differ",
+    STAYS_DOWN: "has a service that stays down",
+    NO_FAILOVER: "does not fail over",
     "latency-too-high": "is too slow",
     **dict.fromkeys(OUTAGE_TYPES, "is down for too long"),
 }
 OTHER_HARM = "breaks its guarantees"
+MAX_OTHER_HARMS, MAX_COSTS = 2, 2  # the findings and warnings have them all
 # These are no signs of a loss, so a row that has both names both.
 APART_FROM_LOSS = (ERASES_DATA, CRASH, NOT_RECOVERED, STAYS_DOWN, NO_FAILOVER, STEP_FAILED, LOGIN_REMOVED, "two-primaries", *FIGURES)
 
 
 def write_headline(results: Results) -> str:
-    """Return the escaped headline. The gaps and services that decide the verdict come first."""
+    """Return the escaped headline. Only a valid verdict needs all services; any other has those that decide it."""
     assessed = get_assessed(results)
     deciding = {row.service for row in list_played(results) if row.valid == results.valid}
+    deciding.update(part.service for part in assessed.not_played if part.is_missing and results.valid == "unknown")
     deciding.update(chore.service for chore in list_failing_chores(results))
-    services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
-    clauses = [_describe_service_outcome(results, service) for service in services]
+    services = [service for service in assessed.services if service.name in deciding and results.valid is not True] or assessed.services
+    clauses = [_describe_service_outcome(results, service) for service in sorted(services, key=lambda service: bool(service.cache))]
     headline = "; ".join(clauses) or "no failure was played"
     gaps = [doubt.reason.headline for doubt in list_gaps(results)]
     headline = "; ".join([headline, *gaps] if results.valid is False else [*gaps, headline])
@@ -75,25 +78,25 @@ def write_headline(results: Results) -> str:
 
 def _describe_service_outcome(results: Results, service: AssessedService) -> str:
     chores = "".join(f"cannot {chore.work}; it " for chore in list_failing_chores(results) if chore.service == service.name)
-    outcome = f"{describe_service(service)} {chores}{_describe_outcome(results, service)}"
-    return "; ".join([outcome, *_list_costs(results, service), *_list_assumptions(results, service)])
-
-
-def _list_assumptions(results: Results, service: AssessedService) -> list[str]:
-    """Return the clause on the clients for which the service's verdict holds; none if it holds for any."""
+    outcome = f"{chores}{_describe_outcome(results, service)}"
+    if results.valid is not False and (costs := list(_list_costs(results, service))[:MAX_COSTS]):
+        is_contrast = outcome.startswith(("lost no write", "showed no violation")) and ", but " not in outcome
+        outcome += f", {'but' if is_contrast else 'and'} {', and '.join(costs)}"
     parts = [results.parts[row.part] for row in list_played(results) if row.service == service.name]
-    clients = describe_assumptions(setting for part in parts for setting in part.tested.get("assumes", ()))
-    return [f"this assumes {clients}"] if clients else []
+    if clients := describe_assumptions(setting for part in parts for setting in part.tested.get("assumes", ())):
+        outcome += f", assuming {clients}"
+    return f"{describe_service(service)} {outcome}"
 
 
 def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
-    """Yield a clause for each outage that fails nothing, because the project has nothing that should prevent it."""
+    """Yield a clause for each harm that fails nothing, because the project has nothing that should prevent it. The worst comes first."""
     played = [row for row in results.assessment if row.service == service.name]
+    if split := sum(map(has_two_primaries, played)):
+        yield f"it has two primaries at once in {format_count(split, 'failure')}"
     yield from _describe_missing_starts(played)
     rows = [row for row in played if row.valid is True]
-    is_alarming = any(row.valid is False for row in played)  # the table has them, and the headline must stay short
-    if not is_alarming and (split := sum(map(has_two_primaries, played))):
-        yield f"it has two primaries at once in {format_count(split, 'failure')}"
+    if stalled := next(filter(ignores_new_primary, rows), None):
+        yield f"writes do not move to the new primary when {stalled.says}"
     waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
     if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
         yield "nothing takes over from its primary"
@@ -106,13 +109,11 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
 
 
 def _describe_missing_starts(rows: Sequence[AssessedRow]) -> Iterator[str]:
-    """Yield the clause for what Docker would leave down, unless the headline has that as a harm."""
-    if any(finding.type == STAYS_DOWN and finding.fails for row in rows for finding in row.findings):
-        return
+    """Yield the clause for what Docker would leave down."""
     if staying := sum(row.stays_down for row in rows):
-        yield f"it stays down in {format_count(staying, 'failure')}, as no restart policy starts it"
+        yield f"it stays down in {format_count(staying, 'failure')} for lack of a restart policy"
     elif left := sum(bool(row.left_down) for row in rows):
-        yield f"a container stays down in {format_count(left, 'failure')}, as no restart policy starts it"
+        yield f"a container stays down in {format_count(left, 'failure')} for lack of a restart policy"
 
 
 def _describe_outcome(results: Results, service: AssessedService) -> str:
@@ -121,23 +122,36 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     episodes = [row for row in assessed.episodes if row.service == service.name]
     missing = [part.failure for part in assessed.not_played if part.service == service.name and part.is_missing]
     tries = [*rows, *(row for row in assessed.first_tries if row.service == service.name)]
-    if harms := _count_harms(results, tries):
-        first, *others = harms.items()
-        clauses = [f"{first[0]} in {first[1]} of {format_count(_count_failures(tries), 'failure')}"]
-        clauses += [f"{harm} in {format_count(count, 'failure')}" for harm, count in others]
-        if first[0] == HARMS[LOST_WRITE]:
-            clauses[0] += _describe_worst_loss(results, tries)
-        if doubtful := _count_failures(filter(name_doubtful_recovery, tries)):
-            clauses.append(f"was not seen to recover in {format_count(doubtful, 'failure')}")
-        return ", and ".join(clauses)
+    if harmed := _find_harms(results, tries):
+        return _describe_harms(results, harmed, tries, is_complete=all(failure == EPISODES for failure in missing))
     outcome = _describe_passed_rows(results, tries, sum(failure != EPISODES for failure in missing), service)
-    if harms := _count_harms(results, episodes):
+    if harms := _find_harms(results, episodes):
         return f"{' and '.join(harms)} under combined faults; it {outcome}"
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
         return f"has no verdict under combined faults; it {outcome}"
     if not rows and any(row.valid is True for row in episodes):
         return "passed the combined faults, but got none of the ordinary failures"
     return outcome
+
+
+def _describe_harms(results: Results, harmed: dict[str, set[str]], rows: Sequence[AssessedRow], is_complete: bool) -> str:
+    """Describe the worst harm, and then the other invalid rows, so that the counts add up to those of the table."""
+    (worst, failures), *others = harmed.items()
+    total = format_count(_count_failures(rows), "failure" if is_complete else "tested failure")
+    text = f"{worst} in {len(failures)} of {total}"
+    if worst == HARMS[LOST_WRITE]:
+        text += _describe_worst_loss(results, rows)
+    if further := {harm: own - failures for harm, own in others if own - failures}:
+        return f"{text}, and {_join_harms(further)} in {len(set().union(*further.values()))} more"
+    if others:
+        return f"{text}, and {_join_harms(dict(others))} in {len(set().union(*dict(others).values()))} of those"
+    if doubtful := _count_failures(filter(name_doubtful_recovery, rows)):
+        return f"{text}, and was not seen to recover in {doubtful}"
+    return text
+
+
+def _join_harms(harms: Collection[str]) -> str:
+    return " or ".join(harms) if len(harms) <= MAX_OTHER_HARMS else "fails in other ways"
 
 
 def _describe_worst_loss(results: Results, rows: Sequence[AssessedRow]) -> str:
@@ -175,15 +189,15 @@ def _count_failures(rows: Iterable[AssessedRow]) -> int:
     return len({row.failure for row in rows})
 
 
-def _count_harms(results: Results, rows: Sequence[AssessedRow]) -> dict[str, int]:
-    """Return harm -> the number of failures whose invalid rows show it, the worst first."""
-    harmed: dict[str, list[AssessedRow]] = {harm: [] for harm in (*HARMS.values(), OTHER_HARM)}
+def _find_harms(results: Results, rows: Sequence[AssessedRow]) -> dict[str, set[str]]:
+    """Return harm -> the failures whose invalid rows show it, the worst first."""
+    harmed: dict[str, set[str]] = {harm: set() for harm in (*HARMS.values(), OTHER_HARM)}
     for row in rows:
         if row.valid is False:
             failing = [finding.type for finding in row.findings if finding.fails]
             for harm in name_harms(failing, row, results.parts[row.part]):
-                harmed[harm].append(row)
-    return {harm: _count_failures(own) for harm, own in harmed.items() if own}
+                harmed[harm].add(row.failure)
+    return {harm: own for harm, own in harmed.items() if own}
 
 
 def name_harms(failing: Collection[str], row: AssessedRow, part: Results) -> list[str]:

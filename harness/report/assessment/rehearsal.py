@@ -6,11 +6,15 @@ import os
 import shlex
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdicts.fixes import Override, Rehearsal
+from splitbrain.harness.core.verdicts.fixes import Fix, Override, Rehearsal
 from splitbrain.harness.report.assessment.rows import get_assessed
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.store.results import Results
+
+WITHDRAWN = ". This was withdrawn after its rehearsal"
 
 
 def describe_rehearsal(results: Results) -> Iterator[Part]:
@@ -27,6 +31,16 @@ def describe_rehearsal(results: Results) -> Iterator[Part]:
 def list_withdrawn(override: Override | None) -> list[str]:
     """Return the actions of the fixes that a rehearsal, if there was one, has withdrawn."""
     return override.rehearsal.list_withdrawn() if override is not None and override.rehearsal is not None else []
+
+
+def mark_withdrawn(own: Results, override: Override | None) -> Results:
+    """Return a part's results for display. Its run ended before the rehearsal, so by itself it still advises all its fixes."""
+    withdrawn = list_withdrawn(override)
+
+    def mark(fixes: list[Fix]) -> list[Fix]:
+        return [replace(fix, action=fix.action + WITHDRAWN) if fix.action in withdrawn else fix for fix in fixes]
+
+    return replace(own, fixes=mark(own.fixes), cures=mark(own.cures))
 
 
 def _summarize(rehearsal: Rehearsal, override: Override) -> str:

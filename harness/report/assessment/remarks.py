@@ -22,14 +22,17 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
 from splitbrain.harness.core.verdicts.fixes import Override
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.report.assessment.chores import describe_accepted_chores, describe_unchecked_chores, list_chore_lines
 from splitbrain.harness.report.assessment.figures import describe_further_figures
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
 from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal
 from splitbrain.harness.report.assessment.rows import (
+    NOT_TESTED,
     format_seconds,
     get_assessed,
+    ignores_new_primary,
     list_played,
     name_row,
     waits_for_node,
@@ -43,12 +46,14 @@ from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, SHOWN
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
 from splitbrain.harness.store.assessment import EPISODES
+from splitbrain.harness.store.assessment import Part as PlannedPart
 from splitbrain.harness.store.results import Results
 
-ACCEPT_LABEL = "to accept"
+ACCEPT_LABEL, DOUBT_LABEL, TRY_LABEL = "to accept", "why unknown", "try the fix"
 ACCEPT_HINT = "# to live with a finding, put its line in a TOML file\n# and run again with --accept FILE; a bound is optional"
 TIMES_EXPLAINED = "the outage is how long no write succeeded, and the recovery counts from the failure's end"
 MAX_CLAUSES = 3
+FIGURE = re.compile(r"(?<![\w-])\d[\d.,]*")  # not a part of a name
 
 
 def describe_method(results: Results) -> Iterator[Part]:
@@ -68,11 +73,16 @@ def describe_figures(results: Results) -> Iterator[Part]:
 
 def describe_undecided(results: Results) -> Iterator[Part]:
     """Yield why rows have no verdict, and what is open in those that are invalid."""
-    yield "undecided", _collect(results, _describe_doubts)
+    yield DOUBT_LABEL, _collect_doubts(results, _select_doubts, Reason.describe, _name_rows)
 
 
-def describe_scope(results: Results) -> Iterator[Part]:
-    """Yield what qualifies the table's rows, and what they leave out."""
+def list_main_doubts(results: Results) -> list[str]:
+    """Return only the first doubt of each row, which the others mostly follow from."""
+    return _collect_doubts(results, lambda row: _select_doubts(row)[:1], lambda reason: reason.headline, _count_rows)
+
+
+def describe_scope(results: Results, is_brief: bool = False) -> Iterator[Part]:
+    """Yield what qualifies the table's rows, and what they leave out. The brief form is for the screen."""
     assessed = get_assessed(results)
     yield "change", _describe_changes(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
@@ -81,11 +91,9 @@ def describe_scope(results: Results) -> Iterator[Part]:
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
     yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
-    yield "not played", _describe_omissions(results)
-    yield "not tested", _describe_untested(results)
-    yield "not checked", describe_unchecked_chores(results)
+    yield NOT_TESTED, _describe_gaps(results, is_brief)
     yield "combinations", list(_describe_episodes(results))
-    if results.valid is not False:
+    if results.valid is not False and not is_brief:
         yield "tested", list(dict.fromkeys(describe_system(results.parts[row.part]) for row in list_played(results)))
     yield "scope", _collect_standing(results, "scope")
     yield "note", [f'the accepted finding "{name}" did not occur' for name in assessed.unused]
@@ -127,19 +135,25 @@ def describe_advice(results: Results) -> Iterator[Part]:
         yield from describe_rehearsal(results)
         yield from describe_usage(override)
         yield "its options", list(_explain_client_options(results, override.command))
-    hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
-    hints += [doubt.reason.hint for doubt in list_gaps(results)]
-    yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
+    yield NEXT_STEP_LABEL, list_hints(results)
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
     if lines := [*list_accept_lines(results, failed), *list_chore_lines(results), *list_gap_lines(results)]:
         yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines(), _describe_remaining_doubts(failed)]
+
+
+def list_hints(results: Results) -> list[str]:
+    """Return what would settle the doubts and gaps, each once."""
+    rows = [row for row in list_played(results) if not lacks_only_time(row)]
+    hints = [label_nodes(reason.hint, results.parts[row.part].names) for row in rows for reason in row.reasons]
+    hints += [doubt.reason.hint for doubt in list_gaps(results)]
+    return list(dict.fromkeys(filter(None, hints)))
 
 
 def describe_usage(override: Override) -> Iterator[Part]:
     """Yield how to apply the override, and how to try it."""
     yield "caution", override.cautions
     yield STEPS_LABEL, override.list_step_lines()
-    yield "try the fix", [_quote_command(override.command)]
+    yield TRY_LABEL, [_quote_command(override.command)]
 
 
 def _describe_remaining_doubts(failed: Sequence[AssessedRow]) -> str:
@@ -148,7 +162,7 @@ def _describe_remaining_doubts(failed: Sequence[AssessedRow]) -> str:
     if not names:
         return ""
     words = ",".join(f"-{name}" for name in names)
-    return f"# the verdict is then UNKNOWN, unless you leave out what is undecided: --nemesis {words}"
+    return f"# the verdict is then UNKNOWN, unless you leave out what is unknown: --nemesis {words}"
 
 
 def _describe_further_fixes(results: Results, override: Override) -> Iterator[Part]:
@@ -176,6 +190,32 @@ def _collect(results: Results, describe: Callable[[AssessedRow, Results], Iterab
         for sentence in dict.fromkeys(filter(None, describe(row, own))):
             rows_by_sentence.setdefault((row.service, label_nodes(sentence, own.names)), []).append(row)
     return [f"{_name_rows(results, rows)}: {sentence}" for (_, sentence), rows in rows_by_sentence.items()]
+
+
+def _collect_doubts(
+    results: Results,
+    select: Callable[[AssessedRow], Sequence[Reason]],
+    identify: Callable[[Reason], str],
+    name_rows: Callable[[Results, Sequence[AssessedRow]], str],
+) -> list[str]:
+    """Return each cause once, with the figures of its first row. Two are the same if `identify` differs only in figures."""
+    alike: dict[tuple[str, str], list[tuple[AssessedRow, str]]] = {}
+    for row in list_played(results):
+        names = results.parts[row.part].names
+        for reason in select(row):
+            alike.setdefault((row.service, FIGURE.sub("", identify(reason))), []).append((row, label_nodes(reason.describe(), names)))
+    sentences = []
+    for group in alike.values():
+        rows = list({row.part: row for row, _ in group}.values())
+        example = "" if len({sentence for _, sentence in group}) == 1 else "for example, "
+        sentences.append(f"{name_rows(results, rows)}: {example}{group[0][1]}")
+    return sentences
+
+
+def _count_rows(results: Results, rows: Sequence[AssessedRow]) -> str:
+    """Return the first of some rows as a clause, and how many follow."""
+    others = f", and {format_count(len(rows) - 1, 'more failure')}" if len(rows) > 1 else ""
+    return name_row(results, rows[0]) + others
 
 
 def _name_rows(results: Results, rows: Sequence[AssessedRow]) -> str:
@@ -221,12 +261,12 @@ def _describe_changes(results: Results) -> list[str]:
     return list(dict.fromkeys(sentences))
 
 
-def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
+def _select_doubts(row: AssessedRow) -> Sequence[Reason]:
     """Return why a row has no verdict. Remarks that a valid row may have too would bury that."""
     if lacks_only_time(row):
         return []
     decisive = [reason for reason in row.reasons if reason.code not in SHOWN_ELSEWHERE]
-    return [reason.describe() for reason in (decisive if decisive or row.valid is False else row.reasons)]
+    return decisive if decisive or row.valid is False else row.reasons
 
 
 def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
@@ -241,16 +281,40 @@ def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
     yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
 
 
-def _describe_omissions(results: Results) -> list[str]:
-    """Name the failures that do not apply or were left out, with one sentence for each service."""
+def _describe_gaps(results: Results, is_brief: bool) -> list[str]:
+    """Return all that was not tested, the most serious first. In the brief form, what is usual shares a sentence."""
+    omitted = [part for part in get_assessed(results).not_played if not part.is_missing and part.failure != EPISODES]
+    withheld = _describe_omissions(results, [part for part in omitted if part.obstacle])
+    inapplicable = _describe_omissions(results, [part for part in omitted if not part.obstacle])
+    usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results), *inapplicable]
+    return [*_describe_untested(results), *withheld, *describe_unchecked_chores(results), *(["; ".join(usual)] if is_brief else usual)]
+
+
+def _describe_omissions(results: Results, parts: Sequence[PlannedPart]) -> Iterator[str]:
+    """Name these failures with their reasons, in one sentence for each service."""
     names: dict[str, dict[str, list[str]]] = {}
+    for part in parts:
+        names.setdefault(part.service, {}).setdefault(part.not_played, []).append(part.failure)
+    for service, by_reason in names.items():
+        sentence = "; ".join(f"{', '.join(failures)} ({reason})" for reason, failures in by_reason.items())
+        if len(by_reason) > 1:  # the screen may have room only for the beginning
+            sentence = f"{sum(map(len, by_reason.values()))} failures: {sentence}"
+        yield _add_service(results, service, sentence)
+
+
+def _describe_omitted_episodes(results: Results, is_brief: bool) -> Iterator[str]:
     for part in get_assessed(results).not_played:
-        if not part.is_missing and part.failure != EPISODES:
-            names.setdefault(part.service, {}).setdefault(part.not_played, []).append(part.failure)
-    return [
-        _add_service(results, service, "; ".join(f"{', '.join(failures)} ({reason})" for reason, failures in by_reason.items()))
-        for service, by_reason in names.items()
-    ]
+        if part.failure == EPISODES:
+            why = "" if is_brief and not part.is_missing else f" ({part.not_played})"
+            yield _add_service(results, part.service, f"several faults at once{why}")
+
+
+def _describe_unread(results: Results) -> Iterator[str]:
+    """Name the services whose column of anomalies says nothing about reads."""
+    for service in get_assessed(results).services:
+        rows = [row for row in results.assessment if row.service == service.name]
+        if rows and all(row.stale_reads is None for row in rows):
+            yield _add_service(results, service.name, "stale reads")
 
 
 def _describe_untested(results: Results) -> list[str]:
@@ -286,6 +350,8 @@ def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
         return f"no other node was seen to take over {absence}"
     if not waits_for_node(row) or get_expectation(row.failure) is Expectation.REDEPLOY:  # nothing had the time to take over
         return ""
+    if ignores_new_primary(row):  # a warning says it
+        return ""
     if row.new_primary:
         return f"writes did not resume {absence}, although {row.new_primary} became primary"
     return f"writes did not resume {absence}"
@@ -309,11 +375,7 @@ def _describe_episodes(results: Results) -> Iterator[str]:
         if places := describe_places(own.coverage):
             yield f"{row.service}: {places}"
         else:
-            yield from (f"{row.service}: not tried, so there was {each.says}: {each.step}" for each in own.unreached if each.code == PLACES)
-    for part in assessed.not_played:
-        if part.failure == EPISODES:
-            outcome = "have no verdict" if part.folder and part.is_missing else "were not tried"
-            yield f"several faults at once {outcome} on {part.service} ({part.not_played})"
+            yield from (f"{row.service}: there was {each.says}: {each.step}" for each in own.unreached if each.code == PLACES)
 
 
 def _quote_command(command: str) -> str:

@@ -1,4 +1,4 @@
-"""Lays out an assessment for the terminal, report.md and CI. The table always comes first."""
+"""Lays out an assessment for the terminal, report.md and CI. The whole summary begins with the table."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.chores import list_failing_chores
 from splitbrain.harness.report.assessment.findings import COST_LABEL, FIX_LABELS, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
-from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal, list_withdrawn
+from splitbrain.harness.report.assessment.rehearsal import describe_rehearsal, list_withdrawn, mark_withdrawn
 from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, get_assessed, list_played, name_row
+from splitbrain.harness.report.assessment.screen import build_screen
 from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.markdown import format_markdown_page
@@ -28,6 +29,8 @@ from splitbrain.harness.report.run_report import HistoryReport, RunReport
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, PARTS_FOLDER, link_part_files, locate_part
 from splitbrain.harness.store.results import Results
+
+CALLERS_LINES = 4  # `check` adds the path and a hint, which may wrap
 
 
 class AssessmentReport(RunReport):
@@ -65,7 +68,7 @@ class AssessmentReport(RunReport):
         return escape_parts(parts)
 
     def list_brief_parts(self) -> list[tuple[str, str]]:
-        return self.list_parts(summary.get_output_width())
+        return build_screen(self.results).list_parts()
 
     def format_summary(self, width: int = summary.WIDTH) -> list[str]:
         lines: list[str] = []
@@ -79,16 +82,20 @@ class AssessmentReport(RunReport):
         return lines
 
     def format(self, in_full: bool = False) -> str:
-        """Return the summary, in which no line is optional, and with `in_full` the details."""
-        details = self.format_details() if in_full else []
-        return "\n".join([*self.format_summary(summary.get_output_width()), *details])
+        if in_full:
+            return "\n".join([*self.format_summary(summary.get_output_width()), *self.format_details()])
+        return "\n".join(build_screen(self.results, reserved=CALLERS_LINES).format())
+
+    def get_part(self, row: AssessedRow) -> Results:
+        """Return the results of a row's run, for display."""
+        return mark_withdrawn(self.results.parts[row.part], get_assessed(self.results).override)
 
     def format_details(self, most: int | None = None) -> list[str]:
         lines = []
         for row in list_played(self.results):
             lines += ["", self.format_title(row), ""]
             with isolate_failure(f"the details of {row.failure}", self.results.path) as failed:
-                own = self.results.parts[row.part]
+                own = self.get_part(row)
                 warnings = [warning for warning in own.warnings if warning not in self.results.warnings]
                 report = HistoryReport(
                     replace(own, notes=[], rulings=[], warnings=warnings), None
@@ -113,8 +120,9 @@ class AssessmentReport(RunReport):
         return escape_line(f"── {name_row(self.results, row)} ({row.failure}){excuse} ").ljust(summary.WIDTH, "─")
 
     def format_run(self, in_full: bool = False) -> str:
-        last = ("path", escape_line(self.results.path)) if in_full else brief.point_to_details(self.results.path)
-        return f"{self.format(in_full)}\n{summary.format_labelled(*last)}"
+        if in_full:
+            return f"{self.format(in_full)}\n{summary.format_labelled('path', escape_line(self.results.path))}"
+        return "\n".join(build_screen(self.results, [brief.point_to_details(self.results.path)]).format())
 
     def format_rehearsal(self) -> str:
         """Return what follows a verdict that was printed before the rehearsal. A withdrawal outdates its advice on the override."""
@@ -178,7 +186,7 @@ class AssessmentReport(RunReport):
             ("path", [own.path]),
         ]
         lines = [line for label, text in escape_parts(extra) for line in summary.wrap_paragraph(label, text, summary.WIDTH)]
-        text = "\n".join([figures, *summary.format_summary(own), *lines])
+        text = "\n".join([figures, *summary.format_summary(self.get_part(row)), *lines])
         if row.valid is True:
             return ReportedCase(name, "system-out", text)
         if row.valid is False:

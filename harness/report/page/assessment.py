@@ -12,6 +12,7 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.assessment import remarks, rows
 from splitbrain.harness.report.assessment.findings import ToldFinding, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
+from splitbrain.harness.report.assessment.rehearsal import mark_withdrawn
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.outline import escape_parts
 from splitbrain.harness.report.page.write import load_template, render_page
@@ -42,7 +43,7 @@ def render_assessment(results: Results, check_options: Sequence[str] = ()) -> st
     template = load_template("assessment.html.jinja", Path(results.path))
     template.globals["assessment"] = content
     if leading := next((row for row in played if row.part == assessed.leading), None):
-        own = results.parts[leading.part]
+        own = mark_withdrawn(results.parts[leading.part], assessed.override)
         content["leading"] = escape_line(rows.name_row(results, leading))
         with isolate_failure(f"drawing the run of {leading.failure}", results.path) as failed:
             return render_page(read_recorded_case(Path(own.path)), own, check_options, template)
@@ -57,7 +58,7 @@ def _prepare_finding(finding: ToldFinding) -> dict[str, Any]:
 
 
 def _prepare_part(results: Results, row: AssessedRow, check_options: Sequence[str]) -> dict[str, Any]:
-    own = results.parts[row.part]
+    own = mark_withdrawn(results.parts[row.part], rows.get_assessed(results).override)
     commands = [
         ("full evidence", [shlex.join(["splitbrain", "open", own.path, *check_options])]),
         ("run again", [shlex.join(["splitbrain", "run", own.path])]),

@@ -290,7 +290,7 @@ def test_a_finding_hides_no_doubt_about_the_recovery(weak, is_unhealthy):
         own.rulings.append(Doubt("not-recovered", Reason("recovery-undecided", doubt)))
     results = judge(weak)
     shown = dict(make_report(results).list_parts())
-    assert results.valid is False and doubt in shown["undecided"] and doubt in results.reason
+    assert results.valid is False and doubt in shown["why unknown"] and doubt in results.reason
     assert "loses writes" in shown["INVALID"] and "recover" in shown["INVALID"]
 
 
@@ -342,7 +342,7 @@ def test_a_rule_that_raises_passes_nothing_and_hides_no_finding(weak, module, na
         rules.remove(fail)
     assert results.valid == "unknown" and "it broke" in results.reason
     shown = dict(make_report(results).list_parts())
-    assert "the rule fail failed" in shown.get("undecided", shown["UNKNOWN"]) and "to accept" not in shown
+    assert "the rule fail failed" in shown.get("why unknown", shown["UNKNOWN"]) and "to accept" not in shown
 
 
 @pytest.mark.parametrize("name", ["list_open_risks", "describe_overload"])
@@ -350,7 +350,7 @@ def test_an_explanation_that_raises_changes_no_verdict(weak, monkeypatch, name):
     keep(weak, "primary-kill")
     monkeypatch.setattr(f"{judge_assessment.__module__}.{name}", fail)
     results = judge(weak)
-    assert results.valid is True and "it broke" in make_report(results).format()
+    assert results.valid is True and "it broke" in " ".join(make_report(results).format().split())
 
 
 @pytest.mark.costly

@@ -79,13 +79,13 @@ def test_a_local_cause_that_the_copy_may_have_brought_is_a_warning(tmp_path):
 def test_a_failure_that_isolation_may_explain_is_only_not_checked(tmp_path, line):
     results = judge(assess(tmp_path, "failed", line))
     shown = dict(make_report(results).list_parts())
-    assert results.valid is True and line in shown["not checked"] and "warning 1" not in shown
+    assert results.valid is True and line in shown["not tested"] and "warning 1" not in shown
 
 
 @pytest.mark.parametrize(("state", "logged"), [("unknown", "00:00:00.500"), ("failed", "00:00:00.050"), ("failed", "00:00:05.000")])
 def test_a_line_counts_only_for_a_failure_at_its_time(tmp_path, state, logged):
     results = judge(assess(tmp_path, state, DENIED, logged=logged))
-    assert results.valid is True and DENIED not in dict(make_report(results).list_parts())["not checked"]
+    assert results.valid is True and DENIED not in dict(make_report(results).list_parts())["not tested"]
 
 
 def test_a_chore_that_succeeds_is_not_mentioned(tmp_path):

@@ -96,7 +96,7 @@ def test_what_each_command_plays(project, monkeypatch, words, played):
 )
 def test_each_declared_failure_is_either_played_or_listed(project, capsys, words):
     project.outcomes = {"primary-kill": LOSS}
-    main(["run", *words])
+    main(["run", *words, "--details"])
     parts = [*read_results()["assessment"], *read_results()["assessed"]["not_played"]]
     rows = [part for part in parts if part["failure"] != "episodes"]
     assert sorted(row["failure"] for row in rows) == sorted(set(list_failure_names()) - {"apply"})

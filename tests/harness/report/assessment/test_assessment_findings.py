@@ -96,8 +96,9 @@ def test_a_harm_without_a_fix_does_not_borrow_another_one(tmp_path):
 def test_the_option_of_a_client_fix_is_explained_and_a_further_fix_has_its_cost(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=(5, 9))
     assessment.record.override = Override("fix.yaml", "splitbrain run -o wait=2", [SYNC.action], costs={SYNC.action: SYNC.cost})
-    text = make_report(finish(assessment, [WAIT])).format_run()
-    assert text.count("-o wait=2") == 2 and SYNC.cost in text
+    report = make_report(finish(assessment, [WAIT]))
+    assert report.format_run().count("-o wait=2") == 2 and SYNC.action in report.format_run()
+    assert SYNC.cost in " ".join(report.format_summary())
 
 
 @pytest.mark.parametrize("until_s", [9.0, None])

@@ -39,7 +39,8 @@ class OwnedProject:
         self._volumes = set()
 
     def assess(self, rows, *options):
-        done = run_splitbrain(Path.cwd(), "run", "--nemesis", f"assess,{rows}", "--jobs", "1", "--rate", "50", "--no-html", *options)
+        options = ("--jobs", "1", "--rate", "50", "--no-html", "--details", *options)
+        done = run_splitbrain(Path.cwd(), "run", "--nemesis", f"assess,{rows}", *options)
         self.printed = done.stdout + done.stderr
         assert Path("store/latest/fix.yaml").is_file()
 
