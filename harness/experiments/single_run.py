@@ -35,6 +35,7 @@ from splitbrain.harness.core.events.run import RunCrashed
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.secrets.masking import get_registered_secrets, mask, register_secrets
+from splitbrain.harness.core.util.acknowledgement import answer_with
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -108,7 +109,8 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
         folder = run.prepare(run_id)
         execute = partial(run.execute, folder, run_id)
         watch = partial(meanwhile, folder) if meanwhile else None
-        process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder), watch) if in_child else ProcessExit(execute())
+        with contextlib.nullcontext() if run.quiet else answer_with(""):  # a run that shows its progress answers there
+            process_exit = supervise(run.enclose, partial(_run_guarded, execute, folder), watch) if in_child else ProcessExit(execute())
     with defer_hangup():  # without a terminal, the stored results are all that the user gets
         # The child crashed, so it could not clean up or mask passwords itself.
         if process_exit.code is None:

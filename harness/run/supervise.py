@@ -27,6 +27,7 @@ from functools import partial
 from typing import NamedTuple, NoReturn
 
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, format_error
+from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.platforms import is_linux
@@ -163,6 +164,7 @@ def _start_and_wait(start: Callable[[], int], meanwhile: Callable[[], None] | No
 
         def forward(signal_number: int, _frame: object) -> None:
             note_interruption()
+            acknowledge()
             forwarded.append(signal_number)
             with contextlib.suppress(ProcessLookupError):
                 os.kill(child, signal_number)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
+from splitbrain.harness.core.util.acknowledgement import acknowledge_interrupts
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.experiments.assessment.room import measure_baseline
 from splitbrain.harness.experiments.assessment.stage import Stage
-from splitbrain.harness.experiments.assessment.wishes import check_wishes, refuse_row_options, wants_assessment
+from splitbrain.harness.experiments.assessment.wishes import check_wishes, may_assess, refuse_row_options, wants_assessment
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
@@ -22,6 +23,8 @@ def prepare_assessment_or_run(request: Request, accept_file: str, quiet: bool, r
     record = AssessmentRecord([], [])
     if accept_file:  # a mistake in it must not wait for a copy's start
         record.accepted = load_accepted_rows(accept_file)
+    if may_assess(request) or request.plan.compose_files:
+        resources.enter_context(acknowledge_interrupts())
     baseline = measure_baseline()
     system = resources.enter_context(ExitStack())
     facts = system.enter_context(open_system(request))

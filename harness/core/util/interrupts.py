@@ -7,6 +7,8 @@ import signal
 import threading
 from collections.abc import Iterator
 
+from splitbrain.harness.core.util.acknowledgement import acknowledge, raise_interrupt
+
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
@@ -22,6 +24,7 @@ def defer_first_interrupt() -> Iterator[None]:
         if received:
             raise KeyboardInterrupt
         received.append(number)
+        acknowledge()
 
     previous = {number: signal.signal(number, receive) for number in SIGNALS}
     try:
@@ -39,7 +42,7 @@ def interrupt_on_sigterm() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
         yield
         return
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, raise_interrupt)
     try:
         yield
     finally:

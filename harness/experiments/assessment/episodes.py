@@ -77,7 +77,9 @@ def _would_test_only_product(request: Request, service: Service, rows: Sequence[
 def _play_share(name: str, share_s: int, player: Player, logbook: Logbook) -> float:
     """Play one service's episodes. Return the seconds that they took, without the start of a fresh copy."""
     part = Part(name, EPISODES, SAYS, not_played=NOT_REACHED, is_missing=True)
-    logbook.update(part)
+    logbook.restore(part)
+    if logbook.explain_refusal(part):
+        return 0.0
     player.prepare(name)
     logbook.say(f"{name} now gets combined faults for at most {share_s} s; --nemesis assess omits them")
     attempt, began = Attempt.begin(part, logbook.warned), clock.monotonic()

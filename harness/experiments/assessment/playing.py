@@ -6,11 +6,13 @@ import secrets
 import traceback
 from collections.abc import Mapping
 from pathlib import Path
+from statistics import fmean
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, summarize_error
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.secrets.masking import mask
+from splitbrain.harness.core.util.acknowledgement import answer_with
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -21,10 +23,11 @@ from splitbrain.harness.experiments.assessment.change import (
     list_waiting_changes,
     miss_omitted_changes,
 )
+from splitbrain.harness.experiments.assessment.countdown import Countdown
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.error_watch import watch_errors
 from splitbrain.harness.experiments.assessment.fix_file import write_fix_file
-from splitbrain.harness.experiments.assessment.logbook import Logbook
+from splitbrain.harness.experiments.assessment.logbook import Logbook, describe_obstacle
 from splitbrain.harness.experiments.assessment.order import choose_next_row
 from splitbrain.harness.experiments.assessment.parts import list_row
 from splitbrain.harness.experiments.assessment.player import Attempt, Player
@@ -41,6 +44,7 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.reserve import reserve_space
 from splitbrain.harness.store.runs import create_run_folder
 
 INTERRUPTED = "the run was interrupted"
@@ -91,15 +95,19 @@ class Assessment:
         for failure in list_failures(self._request.plan):
             says = failure.describe(layout)
             unwanted = explain_unwanted(self._request, failure)
-            record.parts.append(Part(service.name, failure.name, says, not_played=unwanted or _summarize(error), is_missing=not unwanted))
+            record.parts.append(
+                Part(service.name, failure.name, says, not_played=unwanted or describe_obstacle(error), is_missing=not unwanted)
+            )
 
     def play(self) -> RunEnd:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
         plan = self.make_plan()
         folder = create_run_folder(Path(plan.store), plan, secrets.token_hex(3))
-        logbook = self.logbook = Logbook(folder, self._record, self._quiet, self._request.plan.stop_on_anomaly)
+        wishes = self._request.plan
+        logbook = self.logbook = Logbook(folder, self._record, self._quiet, wishes.stop_on_anomaly, bool(wishes.selected_failures))
         logbook.say(f"run {folder.name}, seed {plan.seed}: each failure alone, on a healthy system")
-        self.fill(logbook)
+        with answer_with("judging the rows so far and cleaning up"), reserve_space(folder):
+            self.fill(logbook)
         with defer_hangup(), defer_first_interrupt():
             return self._finish(logbook)
 
@@ -115,13 +123,14 @@ class Assessment:
         except SplitbrainError as error:
             if not logbook.results:
                 raise
-            logbook.give_up(_summarize(error))
+            logbook.give_up(describe_obstacle(error))
         except Exception as error:  # a bug must not cost the rows so far
             if not logbook.results:
                 raise
             logbook.give_up(logbook.note_bug(summarize_error(error), traceback.format_exc()))
 
     def _play_parts(self, logbook: Logbook) -> None:
+        logbook.countdown = Countdown(self._estimate_failover_s())
         if self._request.plan.apply and not self._rehearse_change(logbook):
             return
         self._record.errors = watch_errors(self._stage.located.copy, logbook.say)
@@ -131,6 +140,10 @@ class Assessment:
         while logbook.list_waiting():
             _play_next_row(player, logbook)
         play_episodes(self._request, [self._stage.services[name] for name in self._admitted], player, logbook)
+
+    def _estimate_failover_s(self) -> float:
+        systems = [decision.system for decision in self._admitted.values()]
+        return fmean((system.failover_s or 0.0) if system and len(system.list_data_nodes()) > 1 else 0.0 for system in systems)
 
     def _list_risks(self) -> dict[str, str]:
         return {name: decision.risk for name, decision in self._admitted.items()}
@@ -205,13 +218,10 @@ def _play_next_row(player: Player, logbook: Logbook) -> None:
 
 
 def _play_row(player: Player, logbook: Logbook, row: Part) -> None:
+    logbook.begin_row(row)
     attempt = Attempt.begin(row, logbook.warned)
     try:
         player.play_row(attempt)
     finally:
         logbook.enter(attempt)
     logbook.conclude_row(attempt.part)
-
-
-def _summarize(error: SplitbrainError) -> str:
-    return mask("; ".join(filter(None, [error.seen, error.way_out])))

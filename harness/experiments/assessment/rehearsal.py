@@ -15,6 +15,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.acknowledgement import answer_with
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.verdicts.fixes import Override, Proof, Rehearsal
@@ -55,7 +56,8 @@ def rehearse_fixes(assessment: Assessment, discard_copy: Callable[[], None]) -> 
     rehearser = _Rehearser(request, logbook, override, [SeenRow(row, logbook.results[row.part]) for row in rows])
     with isolate_failure("the rehearsal of the fixes", str(logbook.folder)), interrupt_on_sigterm():
         try:
-            rehearser.try_fixes(discard_copy)
+            with answer_with("ending the rehearsal and cleaning up"):
+                rehearser.try_fixes(discard_copy)
         except KeyboardInterrupt:
             rehearser.obstacle = INTERRUPTED
     results = None
@@ -85,6 +87,9 @@ class _Rehearser:
         """Find a proof for as many fixes as the time allows."""
         if not self._request.plan.compose_files:
             self.obstacle = NEEDS_COPY
+            return
+        if self._logbook.store_error:
+            self.obstacle = self._logbook.store_error
             return
         if not self._list_rows(self._actions):
             self.obstacle = NO_ROW

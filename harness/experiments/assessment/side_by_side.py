@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
+from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
 from splitbrain.harness.core.util.machine_load import CpuMeter
@@ -104,6 +105,7 @@ class SideBySide:
 
         def count(_number: int, _frame: object) -> None:
             note_interruption()
+            acknowledge()
             self._interruptions += 1
 
         previous = {number: signal.signal(number, count) for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN}
@@ -154,6 +156,7 @@ class SideBySide:
         state.row = state.last_row = choose_row_of_lane(rows, state.last_row, is_copy_starting)
         state.folder, state.had_company = "", False
         self._taken.add((state.row.service, state.row.failure))
+        self._logbook.begin_row(state.row)
         state.lane.send(Attempt.begin(state.row, self._logbook.warned))
 
     def _check_calm(self) -> bool:
@@ -267,11 +270,13 @@ class SideBySide:
         return Attempt(part, results=None if results.valid is None else results)
 
     def _end_lanes(self) -> None:
-        """End the lanes that an error of the command has left. The logbook may be what has failed, so nothing is entered."""
+        """End the lanes that an error of the command has left. A row that one of them has played still counts."""
         for state in self._states:
             state.lane.interrupt()
         for state in self._states:
-            while state.lane.receive() is not None:
-                pass
+            while (message := state.lane.receive()) is not None:
+                if isinstance(message, Played):
+                    with contextlib.suppress(Exception):  # that error may recur
+                        self._enter(state, message.attempt)
             state.lane.reap()
             lane_leftovers.remove_leftovers(state.lane.pid, state.started, "")

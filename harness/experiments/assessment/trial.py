@@ -80,7 +80,7 @@ class Trial:
 
 class _TrialLogbook(Logbook):
     def __init__(self, folder: Path, record: AssessmentRecord, quiet: bool, explain_end: Callable[[Trial], str]) -> None:
-        super().__init__(folder, record, quiet, stops_on_anomaly=False)
+        super().__init__(folder, record, quiet, stops_on_anomaly=False, has_named_rows=True)
         self._explain_end = explain_end
 
     def explain_stop(self, results: Results) -> str:

@@ -395,6 +395,22 @@ def test_an_error_of_the_command_ends_all_lanes(lanes, monkeypatch):
     assert not read_journal("orphan")
 
 
+def test_a_violation_that_a_lane_reports_after_an_error_of_the_command_counts(lanes, monkeypatch):
+    def fail_once(*_):
+        monkeypatch.setattr(side_by_side, "explain_disturbance", lambda *_: "")
+        raise SetupError("unforeseen")
+
+    def outlast_interruption():
+        with contextlib.suppress(KeyboardInterrupt):
+            record("waiting")
+            hang()
+
+    lanes.during = dict.fromkeys(ROWS, lambda: await_condition(lambda: read_journal("waiting"))) | {ROWS[1]: outlast_interruption}
+    lanes.outcomes, lanes.company = {ROWS[1]: LOSS}, 0
+    monkeypatch.setattr(side_by_side, "explain_disturbance", fail_once)
+    assert main(["run", *THREE]) == 1
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "subnet", "why"), [(["--jobs", "1"], False, ""), (["--keep"], False, "--keep"), (["--jobs", "3"], True, "fixes a subnet")]
