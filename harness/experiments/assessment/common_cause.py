@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.row_verdict import NOT_TESTED, UNHEALTHY
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.verdicts.verdict import Reason
 from splitbrain.harness.store.assessed_rows import AssessedRow
 
 FIRST_ROWS = 3
@@ -26,9 +28,13 @@ def find_common_cause(rows: Sequence[AssessedRow], service: str) -> CommonCause 
     own = [row for row in rows if row.service == service and row.failure != APPLY]
     if len(own) != FIRST_ROWS or any(row.valid != "unknown" or row.findings or row.lost for row in own):
         return None
-    codes = [{reason.code for reason in row.reasons} for row in own]
-    shared = set.intersection(*codes)
-    if not shared or not OF_ONE_FAILURE.isdisjoint(set.union(*codes)):
+    shared = set.intersection(*(set(map(_identify, row.reasons)) for row in own))
+    if not shared or any(reason.code in OF_ONE_FAILURE for row in own for reason in row.reasons):
         return None
-    headline = next(reason.headline for reason in own[0].reasons if reason.code in shared)
+    headline = next(reason.headline for reason in own[0].reasons if _identify(reason) in shared)
     return CommonCause(f"the first {FIRST_ROWS} rows were undecided for one reason: {headline}", all(row.lost is None for row in own))
+
+
+def _identify(reason: Reason) -> tuple[str, str]:
+    """Return what is the same whenever this cause recurs: all but its figures."""
+    return reason.code, re.sub(r"\d[\d,.]*", "", reason.headline)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core.verdicts.verdict import Reason
+from splitbrain.harness.core.verdicts.verdict import Reason, join_reasons
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import logbook
 from splitbrain.harness.store.assessment import read_assessment
@@ -18,7 +18,7 @@ project = imitated_assessment.project
 
 def undecided(*codes, counts_losses=False):
     reasons = [Reason(code, f"CAUSE {code}") for code in codes]
-    return {"valid": "unknown", "reason": "CAUSE", "reasons": reasons} | ({} if counts_losses else {"at_end": []})
+    return {"valid": "unknown", "reason": join_reasons(reasons), "reasons": reasons} | ({} if counts_losses else {"at_end": []})
 
 
 def fill_store_during(project, monkeypatch, failure):
