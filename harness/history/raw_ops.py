@@ -20,6 +20,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INFO, INVOKE, NEMESIS, OK, Op
+from splitbrain.harness.history.limits import MAX_DIGITS
 
 TYPES = frozenset({"invoke", "ok", "fail", "info"})
 SECOND = 1_000_000_000
@@ -75,7 +76,7 @@ STRICT_DECODER = msgspec.json.Decoder(Op)
 LOOSE_DECODER = msgspec.json.Decoder(RawOp, strict=False)  # numbers may be strings, or have a decimal point
 FIELD_NAMES = frozenset(field.encode_name for field in msgspec.structs.fields(RawOp))
 _EPOCH, _NAIVE_EPOCH, _MICROSECOND = datetime(1970, 1, 1, tzinfo=UTC), datetime(1970, 1, 1), timedelta(microseconds=1)
-_WHOLE = re.compile(r"\d+(?:\.0*)?", re.ASCII)
+_WHOLE = re.compile(rf"\d{{1,{MAX_DIGITS}}}(?:\.0*)?", re.ASCII)
 _OTHER_SPELLING = re.compile(rb'"(?=[a-z-]*+[A-Z :])[ :]*+(?i:%b) *+"\s*+:' % "|".join(map(re.escape, sorted(FIELD_NAMES))).encode())
 
 
@@ -126,13 +127,18 @@ def drop_truncated_number(raws: list[RawOp], text: str, notes: list[str]) -> Non
 
 
 def parse_python_value(text: str) -> Any:
-    """Parse a Python literal. Raise ValueError or SyntaxError if it is not one."""
+    """Parse a Python literal. Raise ValueError or SyntaxError if it is not one, and RecursionError if it is too deep."""
     import warnings
     from ast import literal_eval
 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # the compiler warns about text such as 1a
-        return literal_eval(text)
+        try:
+            return literal_eval(text)
+        except SyntaxError as error:
+            if error.msg == "too many nested parentheses":
+                raise RecursionError from error
+            raise
 
 
 def is_truncated_json(data: bytes) -> bool:
@@ -239,7 +245,7 @@ def _parse_process(path: Path, process: Any, number: int) -> int | str:
         message = f"{path}, operation {number} has no process, but others do"
         raise HistoryError(message, way_out="set process to the client's number in every operation")
     hint = "give each client a number of its own, such as 0, 1 and 2; the only allowed name is nemesis, for faults"
-    raise HistoryError(f"{path}, operation {number}: process {process!r} is not a whole number", way_out=hint)
+    raise HistoryError(f"{path}, operation {number}: process {repr(process)[:60]} is not a whole number", way_out=hint)
 
 
 def _parse_times(path: Path, raws: Sequence[RawOp], offset: int) -> list[int | float | None]:

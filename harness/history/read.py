@@ -6,6 +6,8 @@ All commands that check, explain or convert use this, so they interpret and reje
 from __future__ import annotations
 
 import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from splitbrain.harness import history as history_package
@@ -17,6 +19,7 @@ from splitbrain.harness.history.app_logs import strip_log_prefixes
 from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, detect_format, load_format
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen import maelstrom
+from splitbrain.harness.history.limits import check_depth, make_depth_error
 from splitbrain.harness.history.pipes import read_bytes
 from splitbrain.harness.history.route import collect_reasons
 
@@ -34,18 +37,27 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
     path, folder_listing = _resolve_path(path, format)
     size_before = _get_size(path)
     # Map the file only in Splitbrain's own process, since truncating a mapped file ends the process (mmap_reader.py).
-    with collect_reasons() as reasons:
+    with collect_reasons() as reasons, _refuse_recursion(path):
         history = None
         if not folder_listing and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
             _check_memory(path, size_before, copies=0)
             history = mmap_reader.read_mapped(path, size_before, format)
         if history is None:
             history = _read_with_format(path, format, named_format, folder_listing, every_op)
+    check_depth(path, history)
     if not history.route:
         reason = reasons[-1] if reasons else "its format has no compiled reader"
         history.route = f"Python read the file, because {reason}" if isinstance(history.ops, list) else "compiled code read the file"
     maelstrom.add_consistency_header(history, path)
     return history if folder_listing else _check_size_unchanged(path, size_before, history)
+
+
+@contextmanager
+def _refuse_recursion(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except RecursionError as error:
+        raise make_depth_error(str(path)) from error
 
 
 def _check_size_unchanged(path: Path, size_before: int, history: History) -> History:
@@ -92,8 +104,6 @@ def _read_with_format(path: Path, format: str, named_format: Format | None, fold
         available = memory.measure_free_memory()
         message = f"{path} needs more memory than the {memory.format_bytes(available.size)} available: {available.bound}"
         raise HistoryError(message, "nothing was checked", "free some memory, or raise the limit") from error
-    except RecursionError as error:
-        raise HistoryError(f"{path} is nested too deeply for a history", way_out="give a history file") from error
     finally:
         if gc_was_enabled:
             gc.freeze()

@@ -12,25 +12,20 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.nesting import reaches_depth
 from splitbrain.harness.core.util.text_encoding import decode_text, normalize_text
 
 MAX_NESTING = 64  # of tables and arrays, because code that walks through data is recursive
 MAX_MEGABYTES = 16  # a recorded schedule of that size has tens of thousands of faults
-# The parser needs quadratic memory for the parts of a dotted key, so a line that begins with too many of them must not reach it.
-DEEP_KEY = re.compile(rb"""^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){1000}""", re.MULTILINE)
+# The parser needs quadratic time and memory for the parts of a dotted key, so a key with too many of them must not reach it.
+DEEP_KEY = re.compile(rb"""(?:^|[{,])[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){100}""", re.MULTILINE)
 _POSITION = re.compile(r"\(at line (\d+), column (\d+)\)$")  # only Python 3.14 has it as attributes of the error
 _LOOKALIKES = frozenset("\u00a0\u202f\u200b\u2018\u2019\u201c\u201d\u201e")
 
 
 def is_too_deep(value: Any) -> bool:
     """Return whether lists and mappings are nested more than MAX_NESTING levels deep."""
-    level = [value]
-    for _ in range(MAX_NESTING):
-        containers = (item.values() if isinstance(item, dict) else item for item in level if isinstance(item, dict | list))
-        level = [inner for container in containers for inner in container]
-        if not level:
-            return False
-    return True
+    return reaches_depth([value], MAX_NESTING)
 
 
 def load_toml(path: Path) -> dict[str, Any]:

@@ -144,6 +144,7 @@ def check(
     """
     from splitbrain.harness.check.checking import check_path
     from splitbrain.harness.check.jobs.case import CheckRequest
+    from splitbrain.harness.history.limits import TOO_DEEP
 
     request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
     request = request._replace(max_outage=str(max_outage), max_latency=str(max_latency), max_loss=str(max_loss))
@@ -153,7 +154,10 @@ def check(
     else:
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
-            path.write_bytes(b"".join(msgspec.json.encode(op, enc_hook=str) + b"\n" for op in history))
+            try:
+                path.write_bytes(b"".join(msgspec.json.encode(op, enc_hook=str) + b"\n" for op in history))
+            except RecursionError as error:
+                raise UsageError(f"the history is {TOO_DEEP}") from error
             results = check_path(path, request)
             results.path = "the history"
             results.error = results.error.replace(str(path), results.path)

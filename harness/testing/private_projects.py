@@ -14,6 +14,7 @@ import yaml
 from docker.errors import APIError
 from docker.utils import parse_repository_tag
 
+from splitbrain.harness.clusters.docker.compose.limits import check_compose_files
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.isolation.binds import ENGINE_PATHS, is_within, list_binds
@@ -53,7 +54,8 @@ class PrivateProjects(ComposeProjects):
 
 def read_model(name: str, path: Path) -> Model:
     """Return the file as Compose resolves it for the project of this name. Raise SetupError if Compose rejects it."""
-    completed = Compose().run(["--project-name", name, "--file", str(path), "config"], folder=str(path.parent))
+    check_compose_files([str(path)], str(path.parent))
+    completed = Compose().read_project(["--project-name", name, "--file", str(path)], folder=str(path.parent))
     if completed.code:
         hint = "correct it until `docker compose config` accepts it"
         raise SetupError(f"Compose rejects {path}: {quote_last_words(completed)}", "nothing was started", hint)

@@ -138,13 +138,16 @@ def _identify(value: Any) -> Hashable:
 
 def _to_text(value: Any) -> str:
     """Return a text that is the same for a value in all types: "1" for 1, 1.0, true and "1"."""
-    if isinstance(value, str):
-        return value
-    if isinstance(value, bool) or (isinstance(value, float) and value.is_integer()):
-        return str(int(value))
+    return str(_convert_leaves(value))  # only once, since each further `str` of a list would double the backslashes
+
+
+def _convert_leaves(value: Any) -> Any:
     if isinstance(value, dict):
-        return repr(sorted((str(name), _to_text(item)) for name, item in value.items()))
-    return repr([_to_text(item) for item in value]) if isinstance(value, list) else str(value)
+        return [(str(name), _convert_leaves(value[name])) for name in sorted(value, key=str)]
+    if isinstance(value, list):
+        return list(map(_convert_leaves, value))
+    is_whole = isinstance(value, bool) or (isinstance(value, float) and value.is_integer())
+    return str(int(value) if is_whole else value)
 
 
 def _list_spellings(value: Any) -> list[str]:
@@ -154,10 +157,10 @@ def _list_spellings(value: Any) -> list[str]:
         spellings += _list_spellings(value[0])
     elif isinstance(value, bool):
         spellings.append(str(value).lower())
-    elif isinstance(value, str) and value.startswith("b'") and value.endswith("'"):  # str() of bytes
+    elif isinstance(value, str) and value.startswith("b'") and value.endswith("'") and "'" not in value[2:-1]:  # str() of bytes
         spellings += _list_spellings(value[2:-1])
     elif isinstance(value, str):
-        with suppress(msgspec.DecodeError):  # JSON that was not decoded
+        with suppress(msgspec.DecodeError, RecursionError):  # JSON that was not decoded
             spellings.append(_to_text(msgspec.json.decode(value.lower() if value in ("True", "False") else value)))
         with suppress(ValueError):  # bytes, which a history holds in base 64
             spellings.append(binascii.a2b_base64(value, strict_mode=True).decode())

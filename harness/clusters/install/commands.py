@@ -61,10 +61,11 @@ def run_local_command(
     limit_s: float,
     stop: threading.Event,
     enter: Callable[[], None] | None = None,
+    max_bytes: int = MAX_OUTPUT_BYTES,
 ) -> Completed:
     """Run a command on this machine and wait for it. After `limit_s` kill it and report exit code 124.
 
-    `enter` is called in the child process before the command starts.
+    `enter` is called in the child process before the command starts. Only the last `max_bytes` of each output are kept.
     """
     pipe: Any = subprocess.PIPE
     environment, wrapped = {**os.environ, **env}, ["/bin/sh", "-c", KILL_ON_EOF_SCRIPT, "sh", *argv]
@@ -73,7 +74,7 @@ def run_local_command(
     except (OSError, subprocess.SubprocessError) as error:
         return Completed(127, "", str(error))
     with process, selectors.DefaultSelector() as selector:
-        output: dict[Any, bytes] = {process.stdout: b"", process.stderr: b""}
+        output: dict[Any, bytearray] = {process.stdout: bytearray(), process.stderr: bytearray()}
         for each in output:
             selector.register(each, selectors.EVENT_READ)
         deadline, timed_out = time.monotonic() + limit_s, False
@@ -82,7 +83,8 @@ def run_local_command(
             ready = selector.select(POLL_INTERVAL_S if selector.get_map() else 0)
             for key, _ in ready:
                 if data := os.read(key.fd, 1 << 16):
-                    output[key.fileobj] = (output[key.fileobj] + data)[-MAX_OUTPUT_BYTES:]
+                    output[key.fileobj] += data
+                    del output[key.fileobj][:-max_bytes]
                 else:
                     selector.unregister(key.fileobj)
             # The command had exited before this read and the pipes are empty, so all its output has been collected.

@@ -34,7 +34,7 @@ def decompress_history(path: Path, data: bytes, limit: int | None = None) -> byt
     kind = next(kind for magic, kind in MAGIC_BYTES.items() if data.startswith(magic))
     try:
         with _open_compressed(path, BytesIO(data), kind, limit or MAX_UNPACKED_BYTES) as file:
-            content: bytes = _read_bounded(path, file) if limit is None else file.read(limit + 1)
+            content: bytes = read_bounded(path, file) if limit is None else file.read(limit + 1)
     except _CORRUPTION_ERRORS as error:
         message = f"{path} is compressed ({kind}) and damaged: {error}"
         raise HistoryError(message, way_out="copy it again, or unpack the intact part and use that") from error
@@ -47,7 +47,7 @@ def decompress_history(path: Path, data: bytes, limit: int | None = None) -> byt
     return content
 
 
-def _read_bounded(path: Path, file: IO[bytes]) -> bytes:
+def read_bounded(path: Path, file: IO[bytes]) -> bytes:
     """Read up to one byte more than allowed. Free memory is checked after each chunk, since the size is not known in advance."""
     parts, size = list[bytes](), 0
     while size <= MAX_UNPACKED_BYTES and (part := file.read(min(CHUNK_BYTES, MAX_UNPACKED_BYTES + 1 - size))):

@@ -11,7 +11,7 @@ from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.history.arrays.edn_scan import MAX_KEYS
 from splitbrain.harness.history.arrays.fressian_kernels import IS_UNUSUAL, NAME_AT, PARTS, rewrite_fressian_as_json
 from splitbrain.harness.history.arrays.front_end import Output, encode_line, write_in_threads
-from splitbrain.harness.history.jepsen.fressian import FressianReader
+from splitbrain.harness.history.jepsen.fressian import MIN_REPEATED_BYTES, FressianReader
 from splitbrain.harness.history.route import Declined
 
 GROWTH, MAX_TAGS = 24, 1024  # the bytes of JSON that are reserved for each of Fressian; the tags of one stream
@@ -39,11 +39,18 @@ def _translate_stream(data: bytes, pos: int, end: int, output: Output) -> None:
     class Reader(FressianReader):
         """Reads one object of the stream, and what it refers to from the positions that the kernel has recorded."""
 
+        def __init__(self, at: int, max_repeated: int = MIN_REPEATED_BYTES) -> None:
+            super().__init__(data, at, end)
+            self.max_repeated = max_repeated
+
         def get_cached(self, number: int) -> Any:
-            return Reader(data, int(cached[number]), end).read()
+            earlier = Reader(int(cached[number]), self.max_repeated - self.repeated)
+            value = earlier.read()
+            self.count_repeated(earlier.at - int(cached[number]) + earlier.repeated)
+            return value
 
         def get_tag(self, number: int) -> tuple[Any, int]:
-            return Reader(data, int(tags[number, NAME_AT]), end).read(), int(tags[number, PARTS])
+            return Reader(int(tags[number, NAME_AT])).read(), int(tags[number, PARTS])
 
     while pos < end:
         begin, pos, output.size = rewrite_fressian_as_json(text, pos, output.array, output.size, state)
@@ -51,6 +58,6 @@ def _translate_stream(data: bytes, pos: int, end: int, output: Output) -> None:
             raise Declined("it has Fressian that is rare or invalid")
         if begin < pos:
             try:
-                output.append(encode_line(Reader(data, begin, end).read()))
+                output.append(encode_line(Reader(begin).read()))
             except (ValueError, TypeError) as error:
                 raise Declined("it has invalid Fressian") from error

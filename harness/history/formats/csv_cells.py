@@ -11,6 +11,7 @@ from typing import Any
 
 from splitbrain.harness.history.formats.csv_lists import BOOLEANS, KEYWORD, STRING, MalformedListError, parse_collection, parse_element
 from splitbrain.harness.history.formats.csv_numbers import parse_number
+from splitbrain.harness.history.limits import TOO_DEEP
 
 NULL_WORDS = frozenset({"", "null", "nil", "none", "nan", "n/a"})  # in any case
 _SCIENTIFIC = re.compile(r"-?\d(?:[.,](?P<decimals>\d+))?E\+(?P<exponent>\d+)", re.ASCII)  # as spreadsheets write it
@@ -27,7 +28,9 @@ def parse_cell(cell: str) -> Any:
     if cell.startswith(("[", "{", "(", "#{")):
         try:
             return parse_collection(cell)
-        except (MalformedListError, RecursionError) as error:
+        except RecursionError as error:
+            raise ValueError(f"{cell[:40]!r} is {TOO_DEEP}") from error
+        except MalformedListError as error:
             is_open = sum(map(cell.count, "[{(")) > sum(map(cell.count, ")}]"))
             error_type = IncompleteRowError if is_open else ValueError
             raise error_type(f"{cell[:40]!r} is not a list or map: {error}; if it is text, put it in single quotes") from error

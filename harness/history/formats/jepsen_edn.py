@@ -25,7 +25,7 @@ from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines, 
 from splitbrain.harness.history.arrays.reading import read_arrays, read_translated, require_kernels
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES, has_txns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
+from splitbrain.harness.history.jepsen.edn import EdnDepthError, EdnError, rewrite_as_json
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.keyword_strings import (
     VALUE_FIELDS,
@@ -35,6 +35,7 @@ from splitbrain.harness.history.jepsen.keyword_strings import (
     quote_strings,
     split_words,
 )
+from splitbrain.harness.history.limits import make_depth_error
 from splitbrain.harness.history.raw_ops import (
     LOOSE_DECODER,
     STRICT_DECODER,
@@ -131,11 +132,11 @@ def _parse_ops(path: Path, data: bytes) -> History:
             ops: list[Op] = STRICT_DECODER.decode_lines(rewritten)
             if not has_extra_fields(rewritten) and needs_no_filling(ops, False):
                 return History(ops)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             pass
         try:
             return History(convert_raw_ops(path, LOOSE_DECODER.decode_lines(rewritten), 0))
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             pass  # not as simple as it looked: use the parser
     if len(data) >= MIN_TXN_COLUMN_BYTES and (raws := read_edn_lines(data)) is not None:
         return History(convert_raw_ops(path, raws, 0))
@@ -165,6 +166,8 @@ def _parse_items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     """Return the top-level values, or the elements of a single vector. A truncated end is dropped with a note."""
     try:
         items = parse_edn_values(data)
+    except EdnDepthError as error:
+        raise make_depth_error(f"{path}, line {data.count(NEWLINE, 0, error.offset) + 1}") from error
     except EdnError as error:
         items, truncated_at = _parse_before_truncation(data, error.torn)
         if not items:

@@ -23,6 +23,7 @@ from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines, 
 from splitbrain.harness.history.arrays.reading import SMALL, read_arrays, read_translated, require_kernels
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES as LARGE_TXNS
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.limits import make_depth_error
 from splitbrain.harness.history.raw_ops import (
     LOOSE_DECODER,
     STRICT_DECODER,
@@ -143,7 +144,7 @@ def _read_lines(path: Path, data: bytes) -> History:
         ops: list[Op] = STRICT_DECODER.decode_lines(memoryview(data)[body_start:])
         if (header or not (has_extra_fields(data) or has_other_spellings(data))) and needs_no_filling(ops, bool(header)):
             return History(ops, header, notes)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         pass
     raws = _decode_lines(path, data[body_start:], lines_before + bool(header), bool(header), notes)
     return History(convert_raw_ops(path, raws, lines_before), header, notes)
@@ -172,7 +173,9 @@ def _decode_lines(path: Path, data: bytes, lines_before: int, ours: bool, notes:
             continue
         try:
             raws.append(decode(line))
-        except (msgspec.MsgspecError, ValueError, SyntaxError, RecursionError) as error:
+        except RecursionError as error:
+            raise make_depth_error(f"{path}, line {i + 1 + lines_before}") from error
+        except (msgspec.MsgspecError, ValueError, SyntaxError) as error:
             if i == last_index and (raws or ours) and not data.endswith(b"\n") and not _is_json(line):
                 notes.append(f"the last line ({i + 1 + lines_before}) is incomplete and was dropped")
                 break
@@ -211,7 +214,7 @@ def _decode_multiline(path: Path, data: bytes, notes: list[str]) -> list[RawOp]:
         try:
             item, end = _OBJECT.raw_decode(text, position)
             raws += map(to_raw_op, _unwrap_operations(item))
-        except (ValueError, msgspec.MsgspecError, RecursionError) as error:
+        except (ValueError, msgspec.MsgspecError) as error:
             if not raws:
                 return []
             line = text.count("\n", 0, position) + 1
@@ -228,6 +231,8 @@ def _is_json(line: bytes) -> bool:
     """Return whether a line is complete JSON, so that its error is not a truncation."""
     try:
         msgspec.json.decode(line)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except RecursionError:  # it is to be refused, and not dropped
+        return True
+    except (msgspec.DecodeError, UnicodeDecodeError):
         return False
     return True

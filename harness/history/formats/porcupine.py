@@ -21,9 +21,10 @@ from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.formats import HEAD_BYTES
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.jepsen.edn import EdnError, iter_forms
+from splitbrain.harness.history.jepsen.edn import EdnDepthError, EdnError, iter_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.limits import make_depth_error
 from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, drop_truncated_number, is_nemesis
 
 _TYPE = r":(?:invoke|ok|fail|info)\s"
@@ -75,6 +76,8 @@ def read(path: Path, data: bytes) -> History:
     for line in _iter_candidate_lines(quote_ambiguous_strings(data)):
         try:
             raw = _parse_operation(line)
+        except EdnDepthError as error:
+            raise make_depth_error(f"{path}, line {line.number}") from error
         except ValueError as error:  # includes EdnError
             if raws and line.number == last_line:
                 notes.append(f"the last line ({last_line}) is incomplete and was dropped")

@@ -20,6 +20,7 @@ from fractions import Fraction
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.jepsen.keyword_strings import find_ambiguous_strings
+from splitbrain.harness.history.limits import MAX_DEPTH, MAX_DIGITS, TOO_DEEP
 
 TOKEN = re.compile(
     rb"""[\s,]+|;[^\n]*|(?P<string>"(?:[^"\\]|\\.)*")|(?P<open>\#\{|\#_|\^|[\[({])|(?P<close>[\])}])"""
@@ -41,8 +42,6 @@ PLAIN_TAGS = (b"#uuid", b"#inst", b"#")  # of ids, dates and regular expressions
 COLLECTION_TAGS = (b"#queue", b"#ordered/set")  # these only name the class of the vector that follows
 _DISCARDS = (b"#_", b"^")  # a discarded form, and metadata
 TAG_KEY = "#"
-MAX_DEPTH = 200
-MAX_DIGITS = 400
 
 
 class EdnError(ValueError):
@@ -51,6 +50,10 @@ class EdnError(ValueError):
     def __init__(self, message: str, offset: int, torn: int = -1) -> None:
         super().__init__(message)
         self.offset, self.torn = offset, torn
+
+
+class EdnDepthError(EdnError):
+    """EDN that is nested too deeply."""
 
 
 class _OpenForm(NamedTuple):
@@ -79,7 +82,7 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
         text = match.group(kind)
         if kind == "tag" or text in _DISCARDS:
             if len(prefixes) >= MAX_DEPTH:
-                raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
+                raise EdnDepthError(TOO_DEEP, start)
             prefixes.append((len(stack), text))
             continue
         # The prefix of a namespaced map (`#:account`) applies to the form that opens next.
@@ -88,7 +91,7 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
             continue
         if kind == "open":
             if len(stack) >= MAX_DEPTH:
-                raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
+                raise EdnDepthError(TOO_DEEP, start)
             stack.append(_OpenForm(text, start, [], namespace))
             namespace = ""
             continue
@@ -172,15 +175,22 @@ def _to_json_key(value: Any) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, list | dict):
-        return str(_sort_maps(value))
+        return _print_sorted(value)
     return {None: "null", True: "true", False: "false"}[value] if value is None or isinstance(value, bool) else str(value)
 
 
-def _sort_maps(value: Any) -> Any:
-    """Return the value with all its maps sorted by key, so that equal values print the same."""
+def _print_sorted(value: Any) -> str:
+    """Return a value as Python prints it, with all its maps sorted by key, so that equal values print the same."""
     if isinstance(value, list):
-        return list(map(_sort_maps, value))
-    return {name: _sort_maps(value[name]) for name in sorted(value)} if isinstance(value, dict) else value
+        return f"[{', '.join(map(_print_sorted, value))}]"
+    if isinstance(value, dict):
+        return "{" + ", ".join([f"{_print_name(name)}: {_print_sorted(value[name])}" for name in sorted(value)]) + "}"
+    return repr(value)
+
+
+def _print_name(name: str) -> str:
+    """A key may be a printed map itself. Escaping its backslashes would double them at each level, so its length delimits it instead."""
+    return f"{len(name)}:{name}" if "\\" in name else repr(name)
 
 
 def parse_atom(kind: str, text: bytes, start: int) -> Any:
@@ -206,7 +216,7 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
 
 def _parse_number(text: bytes, start: int) -> Any:
     """Return an integer or float. A ratio, a decimal that no float represents exactly, an id such as 007 and a symbol are text."""
-    if len(text) > MAX_DIGITS and text.rstrip(b"NM").lstrip(b"+-").isdigit():
+    if len(text) > MAX_DIGITS and text.rstrip(b"NM").lstrip(b"+-").replace(b"/", b"", 1).isdigit():
         raise EdnError(f"a number with more than {MAX_DIGITS} digits", start)
     if _LEADING_ZERO.match(text):
         return text.decode()

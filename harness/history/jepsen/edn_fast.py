@@ -10,7 +10,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, PLAIN_TAGS, EdnError, apply_tag, iter_forms, make_map, make_set, parse_atom
+from splitbrain.harness.history.jepsen.edn import PLAIN_TAGS, EdnError, apply_tag, iter_forms, make_map, make_set, parse_atom
+from splitbrain.harness.history.limits import MAX_DEPTH
 
 _TOKEN = re.compile(rb"""[\[\](){}]|\#\{|"[^"\\]*"|[^\s,;"\[\](){}\\]+|[;"\\]""")
 _OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}

@@ -13,6 +13,7 @@ from struct import Struct
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.jepsen.edn import apply_tag, make_map, make_set, parse_decimal
+from splitbrain.harness.history.limits import MAX_DIGITS
 
 _TAG_CODES = {0xC0: "map", 0xC1: "set", 0xC3: "uuid", 0xC4: "regex", 0xC5: "uri", 0xC6: "bigint", 0xC7: "bigdec", 0xC8: "inst", 0xC9: "sym",
           0xCA: "key", 0xB0: "long[]", 0xB1: "double[]", 0xB2: "boolean[]", 0xB3: "int[]", 0xB4: "float[]", 0xB5: "Object[]"}  # fmt: skip
@@ -23,6 +24,7 @@ _PACKED_INTS = ((0x60, 0x50, 1), (0x70, 0x68, 2), (0x74, 0x72, 3), (0x78, 0x76, 
 _DOUBLE, _FLOAT, _INT = Struct(">d"), Struct(">f"), Struct(">q")
 OP = "jepsen.history.Op"
 OP_FIELDS = ("index", "time", "type", "process", "f", "value")  # and a map with all others
+MIN_REPEATED_BYTES, MAX_REPETITION = 1_000_000, 100  # references may stand for that many bytes, or that multiple of the data
 END = object()  # marks the end of a list, and a cache slot whose object is still being read
 
 
@@ -40,13 +42,16 @@ class FressianReader:
     """Reads the objects in data[at:end], advancing `at`.
 
     Each object begins with a one-byte code. Objects and tags may be sent once and referred to by number afterwards: `cached` holds such
-    objects, and `tags` holds (tag, number of parts).
+    objects, and `tags` holds (tag, number of parts). References to references could make a few bytes stand for gigabytes, so
+    `repeated` counts the bytes that they stand for.
     """
 
     def __init__(self, data: bytes, at: int, end: int) -> None:
         self.data, self.at, self.end = data, at, end
         self.cached: list[Any] = []
+        self.sizes: list[int] = []  # of the cached objects, with what they refer to
         self.tags: list[tuple[Any, int]] = []
+        self.repeated, self.max_repeated = 0, max(MIN_REPEATED_BYTES, MAX_REPETITION * (end - at))
 
     def read(self) -> Any:
         """Read the next object. Raise FressianError if it is invalid or incomplete."""
@@ -92,15 +97,17 @@ class FressianReader:
         if code == 0xCC:  # a cached object
             return self.get_cached(self.read_count())
         if code == 0xCD:  # an object to be cached
-            number = len(self.cached)
+            number, before = len(self.cached), self.at + self.repeated
             self.cached.append(END)  # reserve the cache slot before nested objects take theirs
+            self.sizes.append(0)
             self.cached[number] = self.read()
+            self.sizes[number] = self.at + self.repeated - before
             return self.cached[number]
         if code in (0xF8, 0xF9, 0xFA):
             number_format = {0xF8: _INT, 0xF9: _FLOAT, 0xFA: _DOUBLE}[code]
             return number_format.unpack(self.take(number_format.size))[0]
         if code in (0xFE, 0xCF):  # both reset the caches
-            self.cached, self.tags = [], []
+            self.cached, self.sizes, self.tags = [], [], []
             if code == 0xCF:  # a footer: three more magic bytes, a length, a checksum
                 self.take(11)
             return self.read()
@@ -142,7 +149,14 @@ class FressianReader:
         """Return an earlier object from the cache."""
         if number >= len(self.cached) or self.cached[number] is END:
             raise FressianError(f"byte {self.at}: a reference to an unknown object")
+        self.count_repeated(self.sizes[number])
         return self.cached[number]
+
+    def count_repeated(self, size: int) -> None:
+        """Note a reference to an object of this many bytes. Raise FressianError if all of them exceed the limit."""
+        self.repeated += size
+        if self.repeated > self.max_repeated:
+            raise FressianError(f"byte {self.at}: its references to earlier objects stand for more than {self.max_repeated:,} bytes")
 
     def get_tag(self, number: int) -> tuple[Any, int]:
         """Return an earlier (tag, number of parts)."""
@@ -172,7 +186,9 @@ def _qualify(namespace: str | None, name: str) -> str:
 
 
 def _parse_bigint(data: bytes) -> int:
-    return int.from_bytes(data, signed=True)
+    if abs(number := int.from_bytes(data, signed=True)) >= 10**MAX_DIGITS:
+        raise ValueError(f"it has more than {MAX_DIGITS} digits")
+    return number
 
 
 def _make_ratio(numerator: int, denominator: int) -> Any:

@@ -98,6 +98,7 @@ class _RunFile:
         if version > 1:
             raise FressianError(f"byte 6: version {version} of Jepsen's format is not supported, only 0 and 1")
         self.block_offsets: dict[int, int] = {}
+        self._used_blocks: set[int] = set()
 
     def iter_operations(self, notes: list[str]) -> Iterator[Any]:
         """Yield the objects of the history: those in the index, then those written after it. An indexed stream comes as its block."""
@@ -151,7 +152,10 @@ class _RunFile:
             notes.append(f"the run crashed: its last {count} operations are not in the file's index, and others may be missing")
 
     def get_block(self, number: int) -> _Block:
-        """Return the block with this number."""
+        """Return the block with this number. Each is used once, so that blocks cannot multiply each other."""
+        if number in self._used_blocks:
+            raise FressianError(f"byte {self.index_at}: the history has the block {number} twice")
+        self._used_blocks.add(number)
         if number not in self.block_offsets:
             raise FressianError(f"byte {self.index_at}: the index has no block {number}")
         return self.read_block(self.block_offsets[number])

@@ -150,7 +150,7 @@ INVALID_FILES = {
     "odd map": ("{:type :invoke, :f}", "line 1: a map with a key but no value"),
     "not a map": ("[1 2 3]", "operation 0"),
     "deep edn": ("[" * 5000, "nested deeper than 200"),
-    "deep json": ('{"type":"invoke","value":' + "[" * 100_000 + "]" * 100_000 + "}\n" + LINE, "line 1: not an operation|nested too deeply"),
+    "deep json": ('{"type":"invoke","value":' + "[" * 100_000 + "]" * 100_000 + "}\n" + LINE, "line 1 is nested deeper than 200"),
     "long number": ("{:type :invoke, :process 0, :f :w, :value " + "9" * 5000 + "}", "more than 400 digits"),
     "endless string": ('{:type :invoke, :f "read}', "line 1: invalid EDN syntax"),
     "bad utf-8": (b'{"type":"invoke","f":"w","value":"\xff\xfe","process":0}\n' + LINE.encode(), "line 1: not an operation"),

@@ -51,12 +51,7 @@ def read_origins(files: Sequence[str], variable_files: Sequence[str], project_fo
     """Read Compose files, and those that they include or extend. One that cannot be read makes nothing public."""
     public: set[str] = set()
     env_files, secret_paths = list(variable_files), []
-    pending, seen = [(file, project_folder) for file in files], set()
-    while pending:
-        file, folder = pending.pop()
-        if os.path.realpath(file) in seen:
-            continue
-        seen.add(os.path.realpath(file))
+    for file, folder in list_compose_files(files, project_folder):
         for text, section, key in _list_scalars(_read_text(file)):
             public.update(list_tokens(text))
             path = os.path.join(folder, text)
@@ -65,10 +60,23 @@ def read_origins(files: Sequence[str], variable_files: Sequence[str], project_fo
             elif section == "secrets":
                 secret_paths.append(text if key == "target" and text.startswith("/") else SECRETS_FOLDER)
             elif section and os.path.isfile(path):
-                pending.append((path, os.path.dirname(path)))
                 env_files.append(os.path.join(os.path.dirname(path), ".env"))
     existing = (os.path.abspath(file) for file in env_files if os.path.isfile(file))
     return Origins(frozenset(public), tuple(dict.fromkeys(existing)), tuple(dict.fromkeys(secret_paths)))
+
+
+def list_compose_files(files: Sequence[str], project_folder: str) -> Iterator[tuple[str, str]]:
+    """Yield these files and those that they include or extend, each with the folder of its relative paths, and before it is parsed."""
+    pending, seen = [(file, project_folder) for file in files], set()
+    while pending:
+        file, folder = pending.pop()
+        if os.path.realpath(file) in seen:
+            continue
+        seen.add(os.path.realpath(file))
+        yield file, folder
+        for text, section, _ in _list_scalars(_read_text(file)):
+            if section in ("include", "extends") and os.path.isfile(path := os.path.join(folder, text)):
+                pending.append((path, os.path.dirname(path)))
 
 
 def _read_text(file: str) -> str:

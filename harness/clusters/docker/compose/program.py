@@ -11,14 +11,17 @@ import threading
 from collections.abc import Mapping, Sequence
 
 from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
-from splitbrain.harness.clusters.install.commands import run_local_command
+from splitbrain.harness.clusters.install.commands import TIMEOUT_EXIT_CODE, run_local_command
 from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, Completed
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secrets.masking import MASK, mask
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.formatting import print_progress
 
 MAX_QUOTED_CHARS, MAX_QUOTED_LINES = 400, 4
+SILENT_S, MAX_READING_S, MAX_PROJECT_BYTES = 3.0, 60.0, 64_000_000  # of `config`
 NO_NEWS = re.compile(
     r"(Container|Network|Volume|Image) \S+ +\w+(ing|ed|Healthy)|(Container|Image) \S+ Error\b.*"  # progress of Compose 2 and later
     r"|(Creating|Starting|Pulling|Building) .*|Encountered errors while .*"  # of Compose 1
@@ -64,6 +67,24 @@ class Compose:
         """Run Compose with these arguments and additional variables. It is killed when `stop` is set, or this process dies."""
         enter = functools.partial(os.chdir, folder) if folder else None
         return run_local_command([*self.program, *words], env, math.inf, stop or threading.Event(), enter)
+
+    def read_project(self, options: Sequence[str], config_options: Sequence[str] = (), folder: str = "") -> Completed:
+        """Run `config`, and keep all its output. Raise UsageError if that takes too long, or is too large."""
+        enter, limit_s = functools.partial(os.chdir, folder) if folder else None, scale_limit(MAX_READING_S)
+        notice = threading.Timer(scale_limit(SILENT_S), print_progress, ["Compose is still reading the project's files"])
+        argv = [*self.program, *options, "config", *config_options]
+        try:
+            notice.start()
+            completed = run_local_command(argv, EMPTY_ENV, limit_s, threading.Event(), enter, MAX_PROJECT_BYTES)
+        finally:
+            notice.cancel()
+            notice.join()
+        hint = "look for YAML aliases, `extends` or variables that multiply each other, and for an `include` that must be fetched"
+        if completed.code == TIMEOUT_EXIT_CODE:
+            raise UsageError(f"Compose has not read the project within {limit_s:.0f} s", "nothing was started", hint)
+        if len(completed.stdout.encode()) >= MAX_PROJECT_BYTES:
+            raise UsageError(f"the resolved project is larger than {MAX_PROJECT_BYTES // 10**6} MB", "nothing was started", hint)
+        return completed
 
 
 def quote_last_words(completed: Completed) -> str:

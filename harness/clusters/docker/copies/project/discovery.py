@@ -14,6 +14,7 @@ from collections.abc import Sequence
 import yaml
 from msgspec.structs import replace
 
+from splitbrain.harness.clusters.docker.compose.limits import check_compose_files
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
 from splitbrain.harness.core.errors import UsageError
@@ -120,6 +121,8 @@ def _choose_candidate(candidates: Sequence[CopySource], given: CopySource, folde
     """Return the first candidate that resolves to the project which Compose finds by itself in this folder."""
     if len(candidates) == 1:
         return candidates[0]
+    for candidate in candidates:
+        check_compose_files(candidate.files, candidate.folder)
     compose = Compose()
     hint = "name the files with -f, and their variables with --env-file"
     plain = _run_config(compose, replace(given, files=()), folder)
@@ -133,7 +136,7 @@ def _choose_candidate(candidates: Sequence[CopySource], given: CopySource, folde
 
 
 def _run_config(compose: Compose, source: CopySource, folder: str, options: Sequence[str] = ()) -> Completed:
-    return compose.run([*compose.list_options(source), *options, "config"], folder=folder)
+    return compose.read_project([*compose.list_options(source), *options], folder=folder)
 
 
 def _join(files: Sequence[str]) -> str:

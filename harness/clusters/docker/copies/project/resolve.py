@@ -11,6 +11,7 @@ from pathlib import Path
 import yaml
 from msgspec.structs import replace
 
+from splitbrain.harness.clusters.docker.compose.limits import check_compose_files
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
@@ -33,6 +34,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
     Under NOTES it has what the user should know, and under SEPARATOR the character with which this Compose joins the names of containers.
     """
     first_file = Path(source.files[0])
+    check_compose_files(source.files, source.folder)
     if compose.is_legacy:
         completed = _run_config(compose, source, [])
         model: Model = yaml.safe_load(completed.stdout)
@@ -70,7 +72,7 @@ def _read_current_model(compose: Compose, source: CopySource, more_files: Sequen
 
 
 def _run_config(compose: Compose, source: CopySource, options: Sequence[str], more_files: Sequence[str] = ()) -> Completed:
-    completed = compose.run([*compose.list_options(replace(source, files=(*source.files, *more_files))), "config", *options])
+    completed = compose.read_project(compose.list_options(replace(source, files=(*source.files, *more_files))), options)
     if completed.code:
         raise _explain_rejection(source, completed)
     return completed
