@@ -106,14 +106,19 @@ def _register_server_secrets(cls: type[Target], server: Server) -> None:
 
 def read_target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any]:
     """Return a target's options with defaults filled in and `env:NAME` resolved. Raise UsageError for a plain-text secret."""
+    declared, resolved = get_declared_options(cls), resolve_target_options(cls, given)
+    values = {**{name: option.default for name, option in declared.items()}, **resolved}
+    register_option_secrets(cls, values, [name for name, value in given.items() if str(value).startswith("env:")])
+    return read_options(declared, resolved, f"target {cls.name}")
+
+
+def resolve_target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the given options with `env:NAME` resolved. Raise UsageError for a plain-text secret."""
     declared = get_declared_options(cls)
     for name, value in given.items():
         if name in declared and declared[name].secret and value and not str(value).startswith("env:"):
             raise UsageError(f"-o {name}=… in plain text would be stored with the run", way_out=f"export NAME=…; -o {name}=env:NAME")
-    resolved = resolve_secrets(dict(given))
-    values = {**{name: option.default for name, option in declared.items()}, **resolved}
-    register_option_secrets(cls, values, [name for name, value in given.items() if str(value).startswith("env:")])
-    return read_options(declared, resolved, f"target {cls.name}")
+    return resolve_secrets(dict(given))
 
 
 def format_target_options(cls: type[Target], given: Mapping[str, Any]) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -76,13 +77,14 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     from splitbrain.harness.clusters.docker.copies.isolation.user_commands import export_variables
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
     from splitbrain.harness.run.planning.disk_needs import build_disk_request
+    from splitbrain.harness.run.preparation.early_mistakes import refuse_unknown_services
     from splitbrain.harness.run.preparation.startup import read_ready_timeout
     from splitbrain.harness.run.preparation.stored_settings import list_kinds
 
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
     commands = list_local_commands(plan.schedule)
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks, store=Path(plan.store))
-    settings = settings._replace(stored_settings=list_kinds())
+    settings = settings._replace(stored_settings=list_kinds(), adapt=partial(refuse_unknown_services, plan))
     if not is_application and _loads_databases_directly(plan):
         settings = settings._replace(required=plan.service)
     host = load_cluster_class(plan.cluster).copy_host

@@ -24,6 +24,7 @@ from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.run.preparation.absent_members import list_absent_members
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
+from splitbrain.harness.run.preparation.early_mistakes import refuse_early_mistakes
 from splitbrain.harness.run.preparation.evidence import Trial, announce_evidence, chooses_faults, gather_evidence
 from splitbrain.harness.run.preparation.fronts import identify_system, try_fronts
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
@@ -75,6 +76,8 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
     """
     plan = deepcopy(request.plan)
     _check_request(plan)
+    if plan.compose_files and inspect is None and not plan.reuse_images:
+        refuse_early_mistakes(plan, request.follows_project(plan))
     if request.is_series:  # each of the many runs would keep its copy or its data
         plan = msgspec.structs.replace(plan, keep=False, keep_data=False)
     with provide_copy(plan) as plan:
