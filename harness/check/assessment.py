@@ -17,6 +17,7 @@ from splitbrain.harness.check.assessed_row import TWO_PRIMARIES
 from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.chores import list_chores
+from splitbrain.harness.check.explanations.load_rate import describe_missed_rate
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.repeated_errors import explain_repeating_error
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
@@ -128,7 +129,9 @@ def _combine(
     ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
     results = _combine_parts(folder, ranked, parts)
     replaced = {part.folder for part in record.first_tries} - results.parts.keys()
-    _add_side_effects(results, [own for name, own in parts.items() if name not in replaced])
+    counting = [own for name, own in parts.items() if name not in replaced]
+    _add_side_effects(results, counting)
+    _join_rates(results, counting)
     results.notes = [*record.notes, *results.notes]
     results.assessed = assessed
     if any(chore.fails for chore in assessed.chores):
@@ -243,6 +246,15 @@ def _add_side_effects(results: Results, parts: Sequence[Results]) -> None:
     results.left_behind = _unite(own.left_behind for own in parts)
     results.broken_containers = {name: problem for own in parts for name, problem in own.broken_containers.items()}
     results.cut_short = next((own.cut_short for own in parts if own.cut_short), "")
+
+
+def _join_rates(results: Results, parts: Sequence[Results]) -> None:
+    """Replace the parts' warnings about a missed rate by one, with the median of those that have missed it."""
+    missed = sorted((own.rate for own in parts if own.rate is not None and own.rate.is_missed), key=lambda rate: rate.reached)
+    if missed:
+        results.rate, own = missed[len(missed) // 2], set(map(describe_missed_rate, missed))
+        share = f"in {len(missed)} of {len(parts)} runs, " if len(missed) < len(parts) else ""
+        results.warnings = [*(warning for warning in results.warnings if warning not in own), share + describe_missed_rate(results.rate)]
 
 
 def _join_overloads(results: Results, folder: Path, rows: Sequence[AssessedRow]) -> None:

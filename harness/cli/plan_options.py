@@ -55,6 +55,7 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         plan.round_limit = 0.0
     if to_apply & {"context", "namespace"}:  # the user has named where to run, so it need not be where the stored run was
         plan.api_server, plan.namespace_uid = "" if "context" in to_apply else plan.api_server, ""
+    plan.is_rate_given = "rate" in explicit or plan.rate > defaults.RATE
     if "final_wait" in explicit:
         plan.full_final_wait = True
     if options.get("client"):

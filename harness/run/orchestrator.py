@@ -280,7 +280,7 @@ class _Orchestrator:
             self.events.emit(Traced())
             self.tries_tracing = False
         plan, workload = self.plan, self.setup.make_workload(load_nodes, self.run_id)
-        self.events.emit(ClientsConfigured(threads=workload.context.concurrency, rate=plan.rate, op_timeout_s=plan.op_timeout))
+        self.events.emit(ClientsConfigured(workload.context.concurrency, plan.rate, plan.op_timeout, plan.is_rate_given))
         # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
             await self._run_until_host_is_lost(self._run_directed(serving, workload))

@@ -121,6 +121,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
     apply: str = ""  # an override that the copy starts without; the row `apply` applies it
     tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place
+    is_rate_given: bool = False  # by the user, so the verdict says if it was missed
 
     @property
     def attach(self) -> Attach:
@@ -217,7 +218,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         return count
 
 
-UNSTORED_FIELDS = ("admission", "copy", "named_path")
+UNSTORED_FIELDS = ("admission", "copy", "named_path", "is_rate_given")
 ANY_FAULT = "*"  # in `chosen_faults`: no fault of the plan counts as named
 STORED_FIELDS = tuple(name for name in Plan.__struct_fields__ if name not in UNSTORED_FIELDS)
 

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.records.load_rate import LoadRate
 from splitbrain.harness.core.records.reach import Unreached
 from splitbrain.harness.core.verdicts.checker_rulings import apply_decision, list_rulings
 from splitbrain.harness.core.verdicts.fault_costs import FaultCost
@@ -80,6 +81,7 @@ class Results(msgspec.Struct):
     cut_short          if it ended early: when and why
     several_primaries  when more nodes than usual claimed to be primary
     staleness          how far the reads were behind; null if that was not measured
+    rate               the rate that the load was to have, and the one that it reached; null if that was not measured
     left_down          the services that Docker would have left down, and that Splitbrain has started
     stays_down         they include all servers, or all that is in front of those, so Docker alone would never have served again
     cures              what would spare the project the costs that fail nothing, such as a restart policy that it lacks
@@ -141,6 +143,7 @@ class Results(msgspec.Struct):
     standing_risks: list[Fix] = []
     rulings: list[Ruling] = []
     new_lines: list[Wrote] = []
+    rate: LoadRate | None = None
 
     def __post_init__(self) -> None:
         rows = [*self.assessment, *(self.assessed.episodes + self.assessed.first_tries if self.assessed else ())]

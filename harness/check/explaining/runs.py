@@ -10,6 +10,7 @@ from pathlib import Path
 from splitbrain.harness.check.explaining.step import Explanation
 from splitbrain.harness.check.explanations.behind import explain_application
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
+from splitbrain.harness.check.explanations.load_rate import add_load_rate
 from splitbrain.harness.check.explanations.new_lines import add_new_lines
 from splitbrain.harness.check.explanations.proxy_starts import add_proxy_start_fixes
 from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
@@ -86,6 +87,7 @@ EXPLANATIONS = [
     Explanation("the summary of the events", lambda evidence, results: add_event_summary(results, evidence.events)),
     Explanation("the search for causes", _add_causes),
     Explanation("the summary of the settings", lambda evidence, results: add_settings(results, evidence, _read_own_plan(evidence))),
+    Explanation("the measurement of the rate", lambda evidence, results: add_load_rate(evidence.case, results)),
     Explanation("the summary of the events", _add_facts),
     Explanation("the table of fault costs", lambda evidence, results: add_fault_costs(evidence.case, results)),
     Explanation(

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from splitbrain.harness.check.explanations.copies import describe_data_without_volume
+from splitbrain.harness.check.explanations.load_rate import describe_missed_rate
 from splitbrain.harness.check.interface.inside import collect_inside_facts
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.decisions.overload import describe_overload
@@ -53,6 +54,8 @@ def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls |
     results.warnings += [note for event in events.select(CopyAttached) for note in event.notes]
     results.warnings += describe_data_without_volume(events)
     results.warnings += describe_overload(events)
+    if results.rate is not None and results.rate.is_missed:
+        results.warnings.append(describe_missed_rate(results.rate))
     results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads

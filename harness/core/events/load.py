@@ -32,6 +32,7 @@ class ClientsConfigured(Event, frozen=True, tag="clients"):
     threads: int = 0
     rate: float = 0.0
     op_timeout_s: float = 0.0
+    is_rate_given: bool = False
 
 
 class Backoff(Event, frozen=True, tag="backoff"):

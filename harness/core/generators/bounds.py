@@ -116,30 +116,31 @@ def process_limit(n: int, child: Any) -> Generator:
 class Stagger(Generator):
     """Paces ops over all threads: each is due a uniformly random [0, 2 dt) after the previous. A late one is sent at once.
 
-    `dt` is in ns. `due` is the earliest time of the next op; None before the first.
+    `dt` is in ns. `due` is the earliest time of the next op; None before the first. Later ops make up for a delay of up to `slack` ns.
     """
 
-    __slots__ = ("child", "dt", "due", "seed")
+    __slots__ = ("child", "dt", "due", "seed", "slack")
 
-    def __init__(self, dt: int, child: Any, seed: int = 0, due: int | None = None) -> None:
-        self.dt, self.child, self.seed, self.due = dt, lift(child), seed, due
+    def __init__(self, dt: int, child: Any, seed: int = 0, due: int | None = None, slack: int = 0) -> None:
+        self.dt, self.child, self.seed, self.due, self.slack = dt, lift(child), seed, due, slack
 
     def op(self, ctx: Context) -> Answer:
         op, successor = self.child.op(ctx)
         if op is None:
             return None, None
         if op is PENDING:
-            return PENDING, (self if successor is self.child else Stagger(self.dt, successor, self.seed, self.due))
+            return PENDING, (self if successor is self.child else Stagger(self.dt, successor, self.seed, self.due, self.slack))
         due = self.due if self.due is not None else ctx.time
         if op.time < due:
             op.time = due
         if successor is None:
             return op, None
-        return op, Stagger(self.dt, successor, self.seed + 1, op.time + mix64(self.seed) % max(1, 2 * self.dt))
+        next_due = max(due, op.time - self.slack) + mix64(self.seed) % max(1, 2 * self.dt)
+        return op, Stagger(self.dt, successor, self.seed + 1, next_due, self.slack)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
-        return self if updated is self.child else Stagger(self.dt, updated, self.seed, self.due)
+        return self if updated is self.child else Stagger(self.dt, updated, self.seed, self.due, self.slack)
 
 
 def stagger(seconds: float, child: Any, seed: int = 0) -> Generator:

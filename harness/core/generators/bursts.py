@@ -24,6 +24,7 @@ class _Pace(NamedTuple):
     cycle: int
     max_gap_ns: int
     seed: int
+    slack_ns: int  # as in `Stagger`
 
 
 class _Bursts(Generator):
@@ -44,22 +45,22 @@ class _Bursts(Generator):
             op.time = self.due
         if successor is None:
             return op, None
-        burst, cycle, max_gap_ns, seed = self.pace
+        burst, cycle, max_gap_ns, seed, slack_ns = self.pace
         # Each cycle opens with `burst` single operations, so that the clients have connected before the first burst. The next `burst`
         # operations have no gaps between them.
         gap = 0 if burst <= self.n % cycle < 2 * burst - 1 else mix64(seed + self.n) % max_gap_ns
-        return op, _Bursts(self.pace, successor, self.n + 1, op.time + gap)
+        return op, _Bursts(self.pace, successor, self.n + 1, max(self.due, op.time - slack_ns) + gap)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         updated = self.child.update(ctx, event)
         return self if updated is self.child else _Bursts(self.pace, updated, self.n, self.due)
 
 
-def stagger_in_bursts(seconds: float, child: Any, threads: int, seed: int = 0) -> Generator:
+def stagger_in_bursts(seconds: float, child: Any, threads: int, seed: int = 0, slack_ns: int = 0) -> Generator:
     """Yield the child's ops this many seconds apart on average, about a quarter of them in bursts of one per thread."""
     burst, cycle = _choose_burst_and_cycle(threads)
     mean_gap_s = seconds * cycle / (cycle - burst + 1)  # the remaining gaps make up for those left out
-    return _Bursts(_Pace(burst, cycle, max(1, round(2e9 * mean_gap_s)), seed << 20), lift(child))
+    return _Bursts(_Pace(burst, cycle, max(1, round(2e9 * mean_gap_s)), seed << 20, slack_ns), lift(child))
 
 
 def is_in_burst(number: int, threads: int) -> bool:

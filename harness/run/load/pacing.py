@@ -4,23 +4,28 @@ from __future__ import annotations
 
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.generators.bounds import SECOND, Stagger
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.core.generators.spare_clients import SpareClients
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.records.conditions import Overlap
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync, HeldLoad
 from splitbrain.harness.run.clients.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.planning.default_load import should_read_first
 from splitbrain.harness.run.planning.setup import Setup
 
+SLACK_NS = 10_000_000  # at a high rate, the gaps are as short as the event loop's delays, so the load must make up for those
+
 
 def pace_load(workload: Workload, rate: float, seed: int, fixed_load: bool = False) -> gen.Generator:
     """Return the workload's operations at this rate, partly in bursts if it needs overlap. A fixed load has bursts only if essential."""
+    slack_ns = SLACK_NS if rate > defaults.RATE else 0
     if any(isinstance(condition, Overlap) and (condition.essential or not fixed_load) for condition in workload.conditions() or ()):
-        return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed))
-    return gen.clients(gen.stagger(1 / rate, workload.load(), seed))
+        return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed, slack_ns))
+    return gen.clients(Stagger(round(1 / rate * SECOND), workload.load(), seed << 20, slack=slack_ns))
 
 
 def make_load(

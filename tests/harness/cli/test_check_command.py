@@ -35,7 +35,7 @@ FIELDS = {
 }
 FIELDS |= {"broken", "at_end", "example", "coverage", "convergence", "final_reads", "nodes", "notes", "versions", "known", "tested", "seed"}
 FIELDS |= {"left_behind", "cut_short", "several_primaries", "warnings", "rules", "meanings", "guess"}
-FIELDS |= {"availability", "new_lines", "fixes", "reasons", "incomplete", "services", "unreached", "broken_containers"}
+FIELDS |= {"availability", "new_lines", "rate", "fixes", "reasons", "incomplete", "services", "unreached", "broken_containers"}
 FIELDS |= {"staleness", "left_down", "stays_down", "cures", "standing_risks", "rulings"}
 
 
