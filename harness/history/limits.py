@@ -8,7 +8,6 @@ from pathlib import Path
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.nesting import reaches_depth
-from splitbrain.harness.history.history import History
 
 MAX_DEPTH = 200  # of an operation, which is the first level itself
 MAX_DIGITS = 400
@@ -21,10 +20,8 @@ def make_depth_error(place: str) -> HistoryError:
     return HistoryError(f"{place} is {TOO_DEEP}, the limit for a history", way_out="record such a value as its hash, or as a flat list")
 
 
-def check_depth(path: Path, history: History) -> None:
-    """Raise HistoryError if an operation is too deep. The array readers accept no such client's operation, so they cost nothing here."""
-    is_unchecked = isinstance(history.ops, list) and history.table is None and history.txns is None
-    ops = history.ops if is_unchecked else history.of_nemesis() if history.table or history.txns else ()
+def check_depth(path: Path, ops: Sequence[Op]) -> None:
+    """Raise HistoryError if one of the operations is too deep."""
     for start in range(0, len(ops), OPS_AT_ONCE):
         if _has_deep_op(some := ops[start : start + OPS_AT_ONCE]):
             raise make_depth_error(f"{path}, operation {next(op.index for op in some if _has_deep_op([op]))}")

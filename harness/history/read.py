@@ -6,12 +6,13 @@ All commands that check, explain or convert use this, so they interpret and reje
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from splitbrain.harness import history as history_package
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util import memory
 from splitbrain.harness.core.util.text_encoding import check_utf8, normalize_text
 from splitbrain.harness.history import mmap_reader
@@ -44,12 +45,19 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
             history = mmap_reader.read_mapped(path, size_before, format)
         if history is None:
             history = _read_with_format(path, format, named_format, folder_listing, every_op)
-    check_depth(path, history)
+    check_depth(path, _list_unchecked_ops(history))
     if not history.route:
         reason = reasons[-1] if reasons else "its format has no compiled reader"
         history.route = f"Python read the file, because {reason}" if isinstance(history.ops, list) else "compiled code read the file"
     maelstrom.add_consistency_header(history, path)
     return history if folder_listing else _check_size_unchanged(path, size_before, history)
+
+
+def _list_unchecked_ops(history: History) -> Sequence[Op]:
+    """Return the ops that Python has decoded. The compiled readers accept no deep ones."""
+    if history.table is not None or history.txns is not None:
+        return history.of_nemesis()
+    return history.ops if isinstance(history.ops, list) else ()
 
 
 @contextmanager
