@@ -38,6 +38,9 @@ class FileTarget(Target):
     has_program: ClassVar[bool] = False
     is_on_copy = False
 
+    def check_program(self) -> None:
+        """Raise UsageError if its client program is missing. Do not start that: before a copy exists, it could reach the original."""
+
     def list_workloads(self) -> Sequence[str]:
         """Return all workloads that it can run, beginning with the default. This may start its client program."""
         return self.workloads

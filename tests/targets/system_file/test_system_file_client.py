@@ -156,7 +156,8 @@ def test_a_mistake_is_found_without_starting_the_program(tmp_path, changed, prob
 @pytest.mark.parametrize(
     ("changed", "settings", "problem"),
     [
-        ({"client": '"./missing"'}, (), "cannot be started"),
+        ({"client": '"./missing"'}, (), "does not exist"),
+        ({"client": '"./db.toml"'}, (), "not executable"),
         ({"env.MODE": '"{env.NOT_SET_HERE}"'}, (), "NOT_SET_HERE"),
         ({}, ("reads=any",), "not a valid value"),
         ({}, ("args='",), "quote"),
@@ -232,7 +233,8 @@ def test_only_a_file_with_a_program_needs_a_gate_on_a_copy(tmp_path):
     assert not has_own_clients(str(write_file(tmp_path)))
 
 
-def test_show_lists_the_options_without_starting_the_program(tmp_path, capsys):
+def test_neither_show_nor_planning_starts_the_program(tmp_path, capsys):
     write_program(tmp_path, text="#!/bin/sh\ntouch started")
     assert main(["show", str(write_file(tmp_path, write=None, read=None, client='"./client"', **{"options.reads": '["a", "b"]'}))]) == 0
+    make_plan("db.toml")
     assert "reads=a|b" in capsys.readouterr().out and not (tmp_path / "started").exists()
