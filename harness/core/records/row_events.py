@@ -6,6 +6,7 @@ import msgspec
 
 ROW_LOAD = "row"  # the `load_style` of a plan that records all this; the rows of earlier releases have none
 ROW_READS = "row-reads"  # the checker that measures their reads
+MEASURED_WORKLOADS = ("set", "write-once", "register")  # those whose rows measure stale reads
 
 
 class SideRead(msgspec.Struct, omit_defaults=True):

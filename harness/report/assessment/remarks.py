@@ -17,6 +17,7 @@ from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.records.row_events import MEASURED_WORKLOADS
 from splitbrain.harness.core.settings.durations import widen_bound
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
@@ -314,7 +315,14 @@ def _describe_unread(results: Results) -> Iterator[str]:
     for service in get_assessed(results).services:
         rows = [row for row in results.assessment if row.service == service.name]
         if rows and all(row.stale_reads is None for row in rows):
-            yield _add_service(results, service.name, "stale reads")
+            yield _add_service(results, service.name, f"stale reads ({_explain_unread(results.parts[rows[0].part])})")
+
+
+def _explain_unread(own: Results) -> str:
+    workload = own.tested.get("workload")
+    if workload and workload not in MEASURED_WORKLOADS:
+        return f"the workload {workload} does not measure them"
+    return "the load has no read that could show one"
 
 
 def _describe_untested(results: Results) -> list[str]:

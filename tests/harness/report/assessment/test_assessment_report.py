@@ -19,6 +19,7 @@ from splitbrain.harness.core.verdicts.fixes import Fix, Override
 from splitbrain.harness.core.verdicts.verdict import Primaries, Reason, Staleness
 from splitbrain.harness.report.assessment.findings import PROJECT_FIX_LABEL, WHY_LABEL
 from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.harness.report.assessment.remarks import describe_scope
 from splitbrain.harness.report.assessment.rows import BY_HAND, STAYS_DOWN, UNTIL_BACK, format_progress
 from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.kinds import make_report
@@ -299,3 +300,11 @@ def test_the_verdict_says_once_what_the_copy_lacks(tmp_path):
     verdict = " ".join(make_report(results).format_run().split())
     assert results.valid is True
     assert [verdict.count(note) for note in notes] == [1, 1]
+
+
+@pytest.mark.parametrize(("workload", "is_blamed"), [("list-append", True), ("set", False)])
+def test_unmeasured_reads_are_blamed_on_the_workload_only_if_it_cannot_measure_them(tmp_path, workload, is_blamed):
+    results = finish(SimulatedAssessment(tmp_path).play("primary-stop"))
+    results.parts[results.assessment[0].part].tested["workload"] = workload
+    gaps = [line for _, lines in describe_scope(results) for line in lines if "stale reads" in line]
+    assert [workload in line for line in gaps] == [is_blamed]
