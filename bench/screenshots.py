@@ -38,7 +38,7 @@ from splitbrain.harness.report.summary import choose_headline_anomaly
 TOP = Path(__file__).resolve().parents[1]
 IMAGES = TOP / "docs" / "images"
 PAGES_WITH_TABLES = (TOP / "README.md", TOP / "docs" / "getting-started.md", TOP / "docs" / "concepts" / "verdicts.md")
-THROUGH_FIRST_FINDING = re.compile(r".*?^  finding 1 .*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
+THROUGH_TABLE = re.compile(r".*?^  finding 1 .*?^  failure .*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
 MAX_BYTES, MAX_ATTEMPTS = 150_000, 3
 RUNS = {
     "stale-read": "quorum_store --workload register --nemesis partition -o mode=lww -o r=1 -o w=1 --time-limit 5 --seed 7",
@@ -139,12 +139,12 @@ def take_failover_pictures(run: Path) -> None:
 
 
 def show_assessment(name: str, run: Path) -> None:
-    """Write the picture of an assessment, and put its table and first finding between the markers `verdict: NAME` of the pages."""
+    """Write the picture of an assessment, and put its first finding and its table between the markers `verdict: NAME` of the pages."""
     with tempfile.TemporaryDirectory() as scratch:
         checked = Path(shutil.copytree(run, Path(scratch, run.resolve().name)))
         _, results = check_run(checked, CheckRequest())
-        verdict = "\n".join(make_report(results).format_summary())
-        if (excerpt := THROUGH_FIRST_FINDING.match(verdict)) is None:
+        verdict = make_report(results).format().replace(str(checked), "store/latest")
+        if (excerpt := THROUGH_TABLE.match(verdict)) is None:
             sys.exit(f"error: {run} is no assessment with a finding.\nhint: give the folder of a plain `splitbrain run` on a Compose file")
         (checked / "results.json").write_bytes(format_results(results))
         page = write_report(checked, Path(scratch))

@@ -24,7 +24,7 @@ BUGS = frozenset(
 MAX_MESSAGE_CHARS = 160
 NO_CLIENT = "no-client: "  # begins the error of an operation whose client could not connect
 NOT_SENT = "not sent: "  # begins that of a request which never left the client
-_OWN_CLASSES = "Definite|Indefinite|NotLeader|Compacted"
+_OWN_CLASSES = "Definite|Indefinite|NotLeader|Compacted|UndeclaredReply|UnreadableReply"
 _AMQP_CLASSES = r"Channel[A-Z]\w+|ConnectionClosed"
 _CLASS = re.compile(rf"(\w*(?:Error|Exception)|{_OWN_CLASSES}|{_AMQP_CLASSES})(?:: (.*))?", re.DOTALL)
 

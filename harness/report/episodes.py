@@ -12,11 +12,13 @@ MAX_BRIEF_NAMES = 2
 
 
 def describe_episodes(facts: Mapping[str, Any], is_brief: bool = False) -> str:
-    """Describe the coverage checker's facts about episodes; "" if the run had none."""
+    """Describe the coverage checker's facts about episodes; "" if the run had none. An only one, such as a row's, is not counted."""
     if not facts:
         return ""
     played = set(facts["played"])
     unplayed = facts["unplayed"]
+    if len(played) == 1 and not unplayed and not facts["left_out"]:
+        return f"the measured failover time was {facts['measured_failover_s']:g} s" if "measured_failover_s" in facts else ""
     sentence = f"{len(played)} of {len({*played, *unplayed, *facts['left_out']})} were played"
     if "measured_failover_s" in facts:
         sentence += f", at a measured failover time of {facts['measured_failover_s']:g} s"

@@ -53,7 +53,7 @@ from splitbrain.harness.report.maelstrom_terms import name_wait_option
 from splitbrain.harness.report.meanings import describe_model, name_guarantee
 from splitbrain.harness.report.panels.commands import condense_commands
 from splitbrain.harness.report.statements import SQL_LABEL, summarize_sql
-from splitbrain.harness.report.unreached import UNREACHED_LABEL, describe_unreached
+from splitbrain.harness.report.unreached import UNREACHED_LABEL, describe_unreached, name_label
 from splitbrain.harness.report.violations import (
     Violations,
     breaks_model,
@@ -266,7 +266,7 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
     """
     if label == TABLE_LABEL:
         return [TABLE_INDENT + row for row in text.split("\n")]
-    prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
+    prefix = f"{label:<9}" if label.isupper() else format_labelled(name_label(label))
     margin = " " * len(prefix)
     is_verdict = label.isupper()
     # At the usual width, the verdict may run over so that it stays on one line.

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from splitbrain.harness.store.results import Results
 
-UNREACHED_LABEL = "not reached"
+GAP_LABEL = "not tested"
+UNREACHED_LABEL, UNEXERCISED_LABEL = "unreached", "not exercised"  # the layout tells these parts apart, but both are shown as gaps
+
+
+def name_label(label: str) -> str:
+    """Return a part's label as the reader sees it, for whom all gaps have one name."""
+    return GAP_LABEL if label in (UNREACHED_LABEL, UNEXERCISED_LABEL) else label
 
 
 def describe_unreached(results: Results) -> list[str]:

@@ -20,7 +20,7 @@ CAVEATS = (
     "faults",
     "not tested",
     "not exercised",
-    "not reached",
+    "unreached",
     "not tried",
     "scope",
     "note",
@@ -65,11 +65,11 @@ def assert_brief(results, is_stored=True):
     assert len(headline) < 150 and not headline.endswith("…"), headline
     assert count_rows(brief.splitlines()) <= MAX_ROWS, brief
     assert "the system failed the test" not in details
-    # For lack of room, the first steps of `not reached` may stand for the others, and for the general advice.
+    # For lack of room, the first steps towards what was not reached may stand for the others, and for the general advice.
     has_steps = results.valid is True and bool(results.unreached)
     for label, text in report.list_parts():
         assert squeeze(text) in squeeze(details), label
-        if label == "not reached" and has_steps:
+        if label == "unreached" and has_steps:
             steps = text.split("\n")
             shortened = ["".join(steps[:shown]) + f"(and {len(steps) - shown} more)" for shown in range(1, len(steps))]
             assert any(squeeze(form) in squeeze(brief) for form in (text, *shortened)), label

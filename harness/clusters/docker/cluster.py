@@ -321,7 +321,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
 
     def describe(self) -> ClusterDescribed:
         """Describe what was created or attached to, and how it is reached."""
-        attached = f"attached to {', '.join(node.label for node in self.nodes)}"
+        relation = "attached to" if self.spec.attach.copy is None else "testing the copy's containers"
+        attached = f"{relation} {', '.join(node.label for node in self.nodes)}"
         description = attached if self.spec.attach else "containers created by the run"
         mode = "attached" if self.spec.attach else "made"
         routes = self._endpoints.describe() if self._endpoints is not None and self._nodes is not None else {}

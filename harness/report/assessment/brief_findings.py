@@ -40,7 +40,7 @@ class Depth(IntEnum):
 def tell_briefly(finding: ToldFinding, depth: Depth, override: Override | None, screen: Screen) -> Text:
     """Return the finding's text for its slot."""
     if depth is Depth.CAUSE:
-        return [(finding.label, screen.shorten(f"{finding.title}: {_name_cause(finding)}", 2))]
+        return [(finding.label, screen.shorten(f"{finding.title}: {_name_cause(finding)}", 3 if finding.fails else 2))]
     parts = [(finding.label, finding.title, 2)]
     if depth is Depth.EVIDENCE or not finding.fixes:  # without a cause, that is all that the reader has
         parts += _tell_evidence(finding, depth)

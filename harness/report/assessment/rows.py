@@ -21,13 +21,14 @@ from splitbrain.harness.core.verdicts.fault_costs import Outage
 from splitbrain.harness.report.assessment.losses import format_loss_cell
 from splitbrain.harness.report.fault_costs import MAX_UNSTATED_PRECISION_S, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
+from splitbrain.harness.report.unreached import GAP_LABEL
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService, Part
 from splitbrain.harness.store.results import Results
 
 HEADING = ("failure", "outage", "lost writes", "anomalies", "recovered", "verdict")
 UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
-NOT_TESTED = "not tested"  # the one name of all gaps
+NOT_TESTED = GAP_LABEL
 NO_ANOMALY, READS_UNTESTED = "none", NOT_TESTED
 BY_HAND, NOT_TIMED = "by hand", "not timed"
 REPLICAS_DIFFER, STALE_READ = "replicas-differ", "stale-read"

@@ -17,6 +17,7 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.outline import escape_parts
 from splitbrain.harness.report.page.write import load_template, render_page
 from splitbrain.harness.report.summary import COMMAND_LABELS, build_summary_parts
+from splitbrain.harness.report.unreached import name_label
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.results import Results
 
@@ -64,7 +65,7 @@ def _prepare_part(results: Results, row: AssessedRow, check_options: Sequence[st
         ("run again", [shlex.join(["splitbrain", "run", own.path])]),
     ]
     # Warnings and notes are shown once for all parts.
-    summary = [part for part in build_summary_parts(own)[1:] if part[0] not in ("warning", "note")]
+    summary = [(name_label(label), text) for label, text in build_summary_parts(own)[1:] if label not in ("warning", "note")]
     verdict = rows.format_row_verdict(row, own)
     return {
         "name": escape_line(rows.name_row(results, row)),

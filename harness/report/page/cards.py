@@ -8,17 +8,18 @@ from typing import NamedTuple
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.summary import build_summary_parts
+from splitbrain.harness.report.unreached import GAP_LABEL, name_label
 from splitbrain.harness.store.results import Results
 
 Parts = Sequence[tuple[str, str]]  # (label, text)
 
-# Where the parts of the summary go, by label. Any other part goes to "What went wrong" or "What was tested".
+# Where the parts of the summary go, by label. Any other part goes to "What was found" or "What was tested".
 SUBJECT = frozenset({"tested"})  # below the headline
 WARNINGS = frozenset(
     {"warning", "cut short", "never fired", "left broken", "left behind", "your data", "meaning", "detail", "replicas"}
 )  # shown first
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
-GAPS = frozenset({"not tested", "not exercised", "left out"})
+GAPS = frozenset({GAP_LABEL, "left out"})
 EXAMPLE = frozenset({"example"})
 ADVICE = frozenset({"fix", "accept with", "next step"})
 RUN_LIMIT = "a test can show that a bug exists, but not that none does: another seed, other faults or a longer run may find one"
@@ -50,7 +51,7 @@ class Overview(NamedTuple):
 
 def arrange_summary(results: Results, commands: Parts, failures: Sequence[str], has_lead: bool = False) -> Overview:
     """Sort every part of the summary into its place. `failures` are the parts of the page that could not be drawn."""
-    (verdict, headline), *parts = build_summary_parts(results)
+    (verdict, headline), *parts = [(name_label(label), text) for label, text in build_summary_parts(results)]
 
     def take(labels: frozenset[str]) -> Parts:
         taken = [part for part in parts if part[0] in labels]
@@ -66,9 +67,9 @@ def arrange_summary(results: Results, commands: Parts, failures: Sequence[str], 
     next_steps = Card("What to do next", advice, commands, wide=results.valid is not False)
     if results.valid is False:
         if results.coverage:
-            cards = [Card("When and why", take(CAUSES)), next_steps, Card("What went wrong", parts, wide=True)]
+            cards = [Card("When and why", take(CAUSES)), next_steps, Card("What was found", parts, wide=True)]
         else:  # a history file says little about causes
-            cards = [Card("What went wrong", parts, wide=True), next_steps]
+            cards = [Card("What was found", parts, wide=True), next_steps]
     else:
         gaps = [*take(GAPS), *([("limit", RUN_LIMIT if results.coverage else FILE_LIMIT)] if results.valid is True else [])]
         cards = [Card("What was tested", [*parts, *_describe_operations(results)]), Card("What was not tested", gaps), next_steps]

@@ -22,6 +22,10 @@ def test_a_message_stands_alone(cls):
     assert explain_error(error) == reword_op_error(summarize_error(error)) == "the server is loading"
 
 
+def test_a_reply_that_a_system_file_does_not_declare_stands_alone():
+    assert reword_op_error("UndeclaredReply: database is locked") == "database is locked"
+
+
 def test_a_bug_keeps_its_class():
     assert "KeyError" in explain_error(KeyError("role")) and "KeyError" in reword_op_error("KeyError: 'role'")
 

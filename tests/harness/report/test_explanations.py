@@ -312,7 +312,7 @@ def test_leftovers_and_unexercised_conditions_are_never_truncated(valid):
     results = Results(1, "x", valid, "long " * 400, anomalies=[Anomaly("mine", "long " * 400)], left_behind=[left])
     results.coverage = {"not_exercised": ["no failover happened"]}
     text = "\n".join(format_summary(results))
-    assert get_verdict_line(text, "left behind") == left and get_verdict_line(text, "not exercised") == (
+    assert get_verdict_line(text, "left behind") == left and get_verdict_line(text, "not tested") == (
         "" if valid is False else "no failover happened"
     )
 

@@ -53,9 +53,9 @@ def test_the_most_valuable_comes_first_everywhere(tmp_path):
     results = check(tmp_path, {"kill": 1})
     stored = msgspec.json.decode(results.to_json())["unreached"]
     assert [each["code"] for each in stored] == ["primary", "snapshot-taken", "power", "membership", "maintenance", "deletes"]
-    lines = dict(build_summary_parts(results))["not reached"].splitlines()
+    lines = dict(build_summary_parts(results))["unreached"].splitlines()
     assert all(each["step"] in line for each, line in zip(stored, lines, strict=True))
-    brief = dict(build_brief_parts(results))["not reached"].splitlines()
+    brief = dict(build_brief_parts(results))["unreached"].splitlines()
     assert len(brief) == 3 and "`primaries`" in brief[0]
 
 

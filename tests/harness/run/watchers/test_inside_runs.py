@@ -115,7 +115,7 @@ def test_an_attached_container_is_blamed_only_for_what_it_asserts_during_the_run
     kept, results, output = run(tmp_path / "kept", *target, "--cluster", "docker", "--keep", "--healthy", "1", "--time-limit", "2")
     run_id = kept.name.rpartition("-")[2]
     try:
-        assert results["valid"] is True and 'sometimes "the node restarts"' in output.partition("not exercised")[2]
+        assert results["valid"] is True and 'sometimes "the node restarts"' in output.partition("not tested")[2]
         subprocess.run(["docker", "restart", "-t", "0", f"sb-{run_id}-n1"], check=True, capture_output=True)
         has_failed = "until grep -qs 'is the second' $ANTITHESIS_SDK_LOCAL_OUTPUT; do sleep 0.1; done"
         subprocess.run(["docker", "exec", f"sb-{run_id}-n1", "sh", "-c", has_failed], check=True, timeout=60)
