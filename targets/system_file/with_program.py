@@ -58,6 +58,9 @@ class SystemWithProgram(DescribedSystem):
             raise self.file.make_error(f"the client {self._program} is not executable", f"chmod +x {shlex.quote(self._program)}")
         raise self.file.make_error(f"the client {self._program} does not exist", "write or build it, or correct `client`")
 
+    def get_program(self) -> str:
+        return self._program
+
     def client_class(self) -> type[ProgramClient]:
         """Return a class with the methods of the capabilities that the program declares. The program is asked only once."""
         if self._client is None:

@@ -41,6 +41,10 @@ class FileTarget(Target):
     def check_program(self) -> None:
         """Raise UsageError if its client program is missing. Do not start that: before a copy exists, it could reach the original."""
 
+    def get_program(self) -> str:
+        """Return the path or name of its client program, or ""."""
+        return ""
+
     def list_workloads(self) -> Sequence[str]:
         """Return all workloads that it can run, beginning with the default. This may start its client program."""
         return self.workloads

@@ -62,13 +62,14 @@ def _check_named_target(plan: Plan) -> None:
         set_up(replace(plan, nemesis=[], schedule="", failure=""))  # the faults depend on the system
         return
     # The program is not started: it may use `docker compose`, which would now lead to the original.
-    options = make_target(plan).opt
-    if issubclass(cls, FileTarget):
-        return
-    if (client := options.get("client")) and not plan.set_up and shutil.which(client) is None:  # the set-up may build it
+    target = make_target(plan)
+    client = target.get_program() if isinstance(target, FileTarget) else target.opt.get("client")
+    if client and not plan.set_up and shutil.which(client) is None:  # the set-up may build it
         problem, hint = ("is not executable", f"chmod +x {client}") if os.path.isfile(client) else ("does not exist", "give its path")
         raise UsageError(f"the client {client} {problem}", NOT_STARTED, hint)
-    if options.get("port") == 0:
+    if isinstance(target, FileTarget):
+        return
+    if target.opt.get("port") == 0:
         raise UsageError("the system's port was not given", NOT_STARTED, "add -o port=PORT, such as -o port=6379")
     if not plan.workload and not cls.workloads:
         hint = "name one that your client's capabilities allow, such as --workload set; `splitbrain list workloads` has all"

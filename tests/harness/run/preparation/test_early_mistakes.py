@@ -29,6 +29,7 @@ MODEL = {"services": {"db_main": {}, "lb": {"container_name": "front"}}}
         ("--store cluster.yaml/runs", "cannot be written"),
         ("--client absent -o port=1 --workload set", "does not exist"),
         ("--client cluster.yaml -o port=1 --workload set", "chmod"),
+        ("absent.toml", "does not exist"),
         ("--client client --workload set", "-o port="),
         ("--client client -o port=1", "--workload"),
         ("--client client -o port=1 --workload set -o nonsense=1", "nonsense"),
@@ -37,6 +38,7 @@ MODEL = {"services": {"db_main": {}, "lb": {"container_name": "front"}}}
 )
 def test_it_is_refused_before_a_copy_or_a_client_starts(project, capsys, words, says):
     Path("client").write_text("#!/bin/sh\ntouch started\n")
+    Path("absent.toml").write_text('port = 1\nclient = "./absent"\n')
     Path("client").chmod(0o755)
     assert (main(["run", *words.split(), *COPY]), project.started) == (254, 0)
     assert says in capsys.readouterr().err and not Path("started").exists()
