@@ -13,12 +13,11 @@ from typing import ClassVar
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.inquiries import AnsweredFault, list_missed_takeovers
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
-from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
+from splitbrain.harness.core.protocols.failover_managers import FAILOVER_UNDECIDED, NO_FAILOVER
 from splitbrain.harness.core.util.log_tail import MAX_LENGTH
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
-UNDECIDED = "failover-undecided"
 LOG_HINT = "see the failover manager's logs in the run's folder"
 MEANS = {NO_FAILOVER: "the primary was away, and the failover manager promoted nobody"}
 
@@ -46,7 +45,7 @@ def _judge_missed_takeover(missed: AnsweredFault, context: CheckContext) -> Verd
     absence = f"in the {(missed.healed - missed.began) / 1e9:.0f} s that the primary was away"
     if doubt := _find_doubt(missed, context):
         why, hint = doubt
-        return Verdict.unknown(UNDECIDED, f"no failover was seen {absence}, but {why}", cause, hint)
+        return Verdict.unknown(FAILOVER_UNDECIDED, f"no failover was seen {absence}, but {why}", cause, hint)
     message = f"{inquiry.manager} promoted nobody"
     message += f": {cause}" if cause else f" {absence}"
     witness = {"node": inquiry.node, "manager": inquiry.manager, "waited_s": inquiry.waited_s, "cause": cause}

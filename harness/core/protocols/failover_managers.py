@@ -13,6 +13,7 @@ from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.verdicts.fixes import Fix
 
 NO_FAILOVER = "no-failover"  # the type of an anomaly, and the mechanism of its fixes
+FAILOVER_UNDECIDED = "failover-undecided"  # the code of the doubt whether one should have happened
 NO_COORDINATOR = "no-coordinator"  # the mechanism of a cure: the primary cannot do without its coordinators
 
 

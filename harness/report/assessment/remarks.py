@@ -15,7 +15,7 @@ from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost,
 from splitbrain.harness.check.assessment_rules import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
+from splitbrain.harness.core.protocols.failover_managers import FAILOVER_UNDECIDED, NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.records.row_events import MEASURED_WORKLOADS
 from splitbrain.harness.core.settings.durations import widen_bound
@@ -351,7 +351,7 @@ def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
     cost = find_main_cost(own)
     if cost is None or row.fault_s is None or own.cut_short:
         return ""
-    if NO_FAILOVER in own.broken:  # the finding says it
+    if NO_FAILOVER in own.broken or any(reason.code == FAILOVER_UNDECIDED for reason in row.reasons):  # those say it
         return ""
     absence = f"in the {format_seconds(row.fault_s)} that it was away"
     if get_expectation(row.failure) is Expectation.TAKEOVER and cost.primaries and not row.new_primary:
