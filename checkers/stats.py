@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.records.not_leader import is_not_leader
 from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
@@ -53,6 +54,7 @@ class Stats:
         ops          the number of client operations
         by_f         {f: {"ok", "fail", "info"}}
         errors       {text: n} for the 8 most frequent errors
+        refused      if there are any: how many of the failures were a follower's refusals
         ok_fraction  {f: the fraction of attempts that succeeded}
         by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
         """
@@ -66,6 +68,8 @@ class Stats:
             "by_f": {f: {kind: counts[kind] for kind in ("ok", "fail", "info")} for f, counts in sorted(by_f.items())},
             "errors": dict(sorted(errors.items(), key=lambda item: (-item[1], item[0]))[:8]),
         }
+        if refused := sum(count for text, count in errors.items() if is_not_leader(text.removeprefix("fail: "))):
+            facts["refused"] = refused
         facts["ok_fraction"] = {f: round(by_f[f]["ok"] / count, 4) for f, count in sorted(invocations.items()) if count}
         if context.phases:
             facts["by_phase"] = _count_history_by_phase(history, context.phases)

@@ -147,6 +147,7 @@ _EXPORTS = {
     "Anomaly": _Export(
         "splitbrain.harness.core.verdicts.verdict",
         "type message ops kind key rules_out witness faults all_down wrote rests_on failed allowed sql part",
+        internal="scene",
     ),
     "capabilities": _Export(
         "splitbrain.harness.core.protocols.capabilities",
@@ -232,7 +233,7 @@ _EXPORTS = {
     ),
     "Interruption": _Export("splitbrain.harness.core.records.conditions", "essential hint"),
     "Invariant": _Export("splitbrain.checkers.invariant", "name anomalies broken unseen facts at_end check"),
-    "Judged": _Export("splitbrain.harness.testing.calls", "unknown valid results folder"),
+    "Judged": _Export("splitbrain.harness.testing.calls", "unknown valid invalid results folder"),
     "Limitations": _Export("splitbrain.harness.core.protocols.target_records", "write_loss manual_restart no_recycling"),
     "Membership": _Export("splitbrain.harness.core.protocols.target", "view leave join"),
     "Model": _Export(
@@ -332,6 +333,7 @@ _EXPORTS = {
     "Verdict": _Export(
         "splitbrain.harness.core.verdicts.verdict",
         "valid reason anomalies counts not_models holds facts broken at_end reasons unknown from_error list_reasons set_reasons",
+        internal="spans",
     ),
     "View": _Export(
         "splitbrain.harness.core.nemesis.fault",

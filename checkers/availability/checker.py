@@ -7,11 +7,12 @@ from typing import Any, ClassVar
 import msgspec
 
 from splitbrain.checkers.availability.costs import make_cost
+from splitbrain.checkers.availability.division import divide_group, drop_repeated_failovers
 from splitbrain.checkers.availability.files import HistoryFile, explain_unusable_times
 from splitbrain.checkers.availability.findings import Findings
-from splitbrain.checkers.availability.groups import assign_outages, group_overlapping, split_into_turns
+from splitbrain.checkers.availability.groups import Group, assign_outages, group_overlapping, split_into_turns
 from splitbrain.checkers.availability.latency_costs import LatencyCosts
-from splitbrain.checkers.availability.limits import Limits, doubt_slow_gaps, judge_majority
+from splitbrain.checkers.availability.limits import Limits, doubt_slow_gaps, enter_majority, judge_majority
 from splitbrain.checkers.availability.majority import Majority
 from splitbrain.checkers.availability.outages import Measured, Service
 from splitbrain.checkers.availability.partial import find_partial_outages
@@ -23,6 +24,7 @@ from splitbrain.checkers.availability.scattered import find_scattered_outages
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.settings.durations import parse_limit, parse_max_outage
+from splitbrain.harness.core.verdicts.fault_costs import FaultCost
 from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -40,7 +42,8 @@ class Availability:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with these facts:
 
-        costs         the rows of the table, which the harness moves to `availability` in results.json
+        costs         what each group of faults cost; limits apply to these
+        rows          the rows of the table, if they are not just those; the harness moves them to `availability` in results.json
         resolution_s  the length below which no outage is reported
         """
         if not context.is_run:
@@ -61,7 +64,18 @@ class Availability:
         probes = Probes(run)
         latencies = LatencyCosts(run, list(services.values()), parse_limit("max_latency", context.max_latency, run.failover_s), findings)
         default_loss_s = parse_limit("max_loss", context.max_loss, run.failover_s)
-        costs = []
+
+        def make_row(row: Group, group: Group, whole: FaultCost) -> FaultCost:
+            """Return the cost of one row of a group that has been judged as a whole."""
+            cost = make_cost(run, services, probes, row)
+            limits.enter_row(row, cost)
+            latencies.enter_row(row, cost, group, whole)
+            enter_majority(majority, row, cost)
+            cost.max_loss_s = whole.max_loss_s
+            return cost
+
+        costs: list[FaultCost] = []
+        rows: list[FaultCost] = []
         for group in assign_outages(group_overlapping(split_into_turns(run.faults)), outages):
             cost = make_cost(run, services, probes, group)
             limits.judge(group, cost)
@@ -74,8 +88,11 @@ class Availability:
             is_notable = cost.too_long or cost.too_slow or any(outage.length >= MIN_UNPROVOKED_NS for outage in group.outages)
             if group.faults or is_notable:
                 costs.append(cost)
+                parts = divide_group(run, group)
+                rows += drop_repeated_failovers(parts, [make_row(part, group, cost) for part in parts]) if len(parts) > 1 else [cost]
         resolution_s = to_seconds(max(service.resolution for service in services.values()))
-        return findings.make_verdict({"costs": msgspec.to_builtins(costs), "resolution_s": resolution_s})
+        divided = {"rows": msgspec.to_builtins(rows)} if len(rows) > len(costs) else {}
+        return findings.make_verdict({"costs": msgspec.to_builtins(costs), "resolution_s": resolution_s, **divided})
 
 
 def _check_file(history: History, context: CheckContext) -> Verdict:

@@ -13,7 +13,8 @@ from splitbrain.checkers.availability.probes import Probes
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans, measure_within, to_seconds
 from splitbrain.harness.check.timeline.episodes import get_episode
-from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, name_fault
+from splitbrain.harness.check.timeline.idle_faults import explain_untested
+from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, get_line_name, name_fault
 from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.util.formatting import format_count
@@ -104,8 +105,19 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
         cost.fault += f" + {unnamed} more"
         cost.steps = [name_fault(fault, run.node_count) for fault in group.faults]
     _name_after_episode(cost, run, group)
+    if not any(map(get_episode, group.faults)):
+        _add_lines(cost, run, group.faults)
     hit = (find_victims(fault, run.context.servers).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
+
+
+def _add_lines(cost: FaultCost, run: Run, faults: Sequence[FaultInterval]) -> None:
+    """Add the names that the schedule has given to the faults, and whether a single one tested nothing."""
+    names = [get_line_name(run.history.ops[fault.invoked].value) for fault in faults]
+    if any(names):
+        cost.names = [name or name_fault(fault, run.node_count) for name, fault in zip(names, faults, strict=True)]
+    if len(faults) == 1:
+        cost.untested = explain_untested(faults[0])
 
 
 def _name_later_crash(cost: FaultCost, run: Run, group: Group, lifted: int) -> None:
@@ -230,7 +242,7 @@ def _may_predate_takeover(run: Run, outage: Measured, node: str, seen_at: int) -
 def _add_rejoin(cost: FaultCost, run: Run, group: Group, lifted: int) -> None:
     latest: dict[str, int] = {}
     for fault in sorted(group.faults, key=get_end):
-        times = run.find_rejoin_times(fault)
+        times = run.find_own_rejoin_times(fault) if get_end(fault) == lifted else run.find_rejoin_times(fault)
         if fault not in run.faults:  # a turn of a rolling restart lasts until its node is back, unless it never is
             times = {node: time for node, time in times.items() if time == NEVER and node in fault.value["nodes"]}
         latest |= times

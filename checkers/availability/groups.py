@@ -1,7 +1,8 @@
-"""Groups the faults whose effects cannot be told apart, and assigns each outage to its group.
+"""Groups the faults that are judged together, and assigns each outage to its group.
 
 A group answers for its *window*: the time from its first injection until the next group's, since a system may also stop when a node
 returns. Faults are in one group if they overlap, or if one outage lasts from the window of one into that of the other.
+`division.py` divides a group into the rows of the table.
 """
 
 from __future__ import annotations

@@ -50,6 +50,21 @@ class LatencyCosts:
             for limit_s in sorted({limit_s for limit_s in limits if limit_s is not None and limit_s < cost.max_latency_s}):
                 self._apply_lower_limit(group, cost, limits, limit_s)
 
+    def enter_row(self, row: Group, cost: FaultCost, group: Group, whole: FaultCost) -> None:
+        """Complete one row of a group whose cost, `whole`, has been judged. The row breaks a limit only if the group did."""
+        of_others = [outage.gap for outage in group.outages if not any(outage is own for own in row.outages)]
+        self._enter(cost, [self._arrivals.measure(span, of_others) for span in self._list_spans(row)])
+        cost.max_latency_s = whole.max_latency_s
+        if cost.latency is None or cost.max_latency_s is None:
+            return
+        slowest_s = cost.latency.p99_s
+        if _has_limited_outages(row, cost):
+            gaps = [outage.gap for outage in group.outages]
+            slowest = _find_slowest([self._arrivals.measure(span, gaps) for span in self._list_spans(row)])
+            cost.latency.up_p99_s = _to_seconds(slowest.p99) if slowest else None
+            slowest_s = cost.latency.up_p99_s or 0.0
+        cost.too_slow = whole.too_slow and slowest_s > cost.max_latency_s
+
     def _apply_lower_limit(self, group: Group, cost: FaultCost, limits: Sequence[float | None], limit_s: float) -> None:
         """Doubt a row that was too slow while no fault allowed that. It is no violation, since such a fault may have had late effects."""
         own: list[Span] = []

@@ -14,7 +14,7 @@ from splitbrain.checkers.availability.groups import Group, get_end, get_onset
 from splitbrain.checkers.availability.majority import Majority
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Service
 from splitbrain.checkers.availability.run import Run
-from splitbrain.checkers.availability.spans import SECOND, measure_within, to_seconds
+from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, to_seconds
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.verdicts.fault_costs import FaultCost
@@ -32,6 +32,7 @@ class Limits:
 
     def __init__(self, run: Run, services: Mapping[str, Service], default_s: float | None, findings: Findings) -> None:
         self._run, self._services, self._default_s, self._findings = run, services, default_s, findings
+        self._exceeded: dict[tuple[str, Span, tuple[int, ...]], float] = {}  # the kind, gap and keys of an outage -> the limit it broke
 
     def judge(self, group: Group, cost: FaultCost) -> None:
         """Judge the outages of one row, and enter the result there."""
@@ -42,6 +43,13 @@ class Limits:
         if not cost.too_long:
             self._check_observed(group, cost, cost.max_outage_s)
             self._findings.doubts += doubt_slow_gaps(self._services, group, cost.max_outage_s)
+
+    def enter_row(self, row: Group, cost: FaultCost) -> None:
+        """Enter the limit into one row of a group that has been judged, and whether an outage of that row broke it."""
+        cost.max_outage_s = self._find_largest_limit(row.faults)
+        for outage in sorted(row.outages, key=lambda outage: outage.length):
+            if (limit_s := self._exceeded.get((outage.kind, outage.gap, outage.keys))) is not None:
+                cost.too_long, cost.max_outage_s = True, limit_s
 
     def judge_outages(self, group: Group, cost: FaultCost) -> None:
         """Judge only the outages that were seen."""
@@ -81,6 +89,7 @@ class Limits:
             self._findings.doubts.append(Reason(UNDECIDED, f"{excessive}, but the machine was overloaded", cost.occasion, OVERLOAD_HINT))
         elif outage.at_least > limit_s * SECOND:
             cost.too_long, cost.max_outage_s = True, limit_s
+            self._exceeded[outage.kind, outage.gap, outage.keys] = limit_s
             self._findings.add_violation("outage-too-long", f"{excessive}, when {cost.occasion}", outage, TOO_LONG_HINT)
         elif not has_ended(self._services[outage.kind], outage) and outage.at_least >= MIN_OUTAGE_NS:
             headline = f"{subject} were still down when the load ended, so the outage may exceed the limit of {limit_s:g} s"
@@ -123,14 +132,20 @@ def _is_explained_by_overload(run: Run, outage: Measured, excess_s: float) -> bo
     return 0 < excess_s <= measure_overload_s(run.events, outage.gap.start, outage.gap.end)
 
 
+def enter_majority(majority: Majority, group: Group, cost: FaultCost) -> None:
+    """Enter the longest outage with a healthy majority into the row."""
+    parts = map(majority.measure, group.outages)
+    cost.majority_down_s = max((to_seconds(part.length) for part in parts if part.at_least >= MIN_OUTAGE_NS), default=None)
+
+
 def judge_majority(run: Run, majority: Majority, promised_s: float | None, group: Group, cost: FaultCost, findings: Findings) -> None:
     """Enter the longest outage with a healthy majority into the row, and judge each against the target's promise, if it has one."""
+    enter_majority(majority, group, cost)
+    if promised_s is None:
+        return
     for outage in group.outages:
         part = majority.measure(outage)
-        if part.at_least < MIN_OUTAGE_NS:
-            continue
-        cost.majority_down_s = max(cost.majority_down_s or 0.0, to_seconds(part.length))
-        if promised_s is None or part.length <= promised_s * SECOND:
+        if part.at_least < MIN_OUTAGE_NS or part.length <= promised_s * SECOND:
             continue
         seen = f"{name_subject(outage)} were down for {part.length / SECOND:.1f} s with a healthy majority"
         if _is_explained_by_overload(run, outage, part.at_least / SECOND - promised_s):

@@ -333,6 +333,8 @@ class Service:
         for served_at in (self.served_at, *self._served_at_by_shard):
             first, last = np.searchsorted(served_at, span)
             edges = np.concatenate(([span.start], served_at[first:last], [end]))
+            if lifted > span.end and end - edges[-2] >= self.resolution:  # the gap was open when an overlapping fault ended the span
+                edges[-1] = served_at[last] if last < len(served_at) else max(end, int(self._starts[-1]))
             longest = max(longest, int(np.diff(edges).max(initial=0)))
         return longest
 

@@ -9,7 +9,7 @@ from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
 from splitbrain.checkers.crashes import list_crashes
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_struck_nodes
 from splitbrain.harness.core.events.cluster import ClusterDescribed, Nodes
 from splitbrain.harness.core.events.load import Backoff, ClientsPaused, Shards, SparseKeys, WritesHeld
 from splitbrain.harness.core.events.primaries import FailoverTimes
@@ -69,6 +69,13 @@ class Run:
         """Return, for each node that was watched after the fault, when it was ready again, or NEVER."""
         absences = self.timeline.absences.get(fault.invoked, {})
         return {node: NEVER if absence.rejoined is None else absence.rejoined for node, absence in absences.items()}
+
+    def find_own_rejoin_times(self, fault: FaultInterval) -> dict[str, int]:
+        """Return the same, without the nodes that another fault still kept away when this one ended."""
+        end = NEVER if fault.end is None else fault.end
+        lasting = (other for other in self.faults if other.impact.state and other.start < end < (NEVER if other.end is None else other.end))
+        away = {node for other in lasting for node in get_struck_nodes(other.value)}
+        return {node: time for node, time in self.find_rejoin_times(fault).items() if node not in away}
 
     def _list_blind_spans(self) -> list[Span]:
         spans = [Span(event.since, event.time) for event in self.events.select(Stalled)]

@@ -33,6 +33,7 @@ from splitbrain.checkers.transactions.verdicts import (
     DECIDED_WITHOUT_RW,
     MAX_SHOWN,
     STRICT_SERIALIZABLE,
+    add_spans,
     build_verdict,
     select_cycles,
     select_findings,
@@ -189,7 +190,9 @@ def check_list_txns(
     anomalies += [explain_cycle(cycle, versions, edges) for cycle in select_cycles(cycles)]
     # Some rw edges were skipped, so only the models that ignore rw edges are decided.
     if nearby_only:
-        return build_verdict(counts, anomalies, expected, facts, decided & DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON)
+        return add_spans(
+            build_verdict(counts, anomalies, expected, facts, decided & DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON), cycles, txns
+        )
     # A snapshot model that allows these cycles may still depend on the order of unread appends.
     if cycles and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
         unsettled, refuted = decide_snapshot_models(
@@ -200,7 +203,7 @@ def check_list_txns(
         if refuted is not None:
             counts[refuted.type] += 1
             anomalies.append(explain_refutation(refuted, versions, edges))
-    return build_verdict(counts, anomalies, expected, facts, decided, undecided)
+    return add_spans(build_verdict(counts, anomalies, expected, facts, decided, undecided), cycles, txns)
 
 
 def _find_cyclic_groups(versions: Versions, edges: Edges) -> list[list[int]]:

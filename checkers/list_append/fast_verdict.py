@@ -41,6 +41,7 @@ from splitbrain.checkers.transactions.verdicts import (
     DECIDED_MODELS,
     DECIDED_WITHOUT_RW,
     MAX_SHOWN,
+    add_spans,
     build_verdict,
     select_cycles,
     select_findings,
@@ -151,7 +152,7 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
         if refuted is not None:
             counts[refuted.type] += 1
             anomalies.append(explain_refutation(refuted, versions, evidence))
-    return build_verdict(counts, anomalies, expected, facts, decided, undecided)
+    return add_spans(build_verdict(counts, anomalies, expected, facts, decided, undecided), cycles, ArrayTxns(lists, bare=True))
 
 
 def _build_graph_if_cyclic(lists: ListArrays, orders: VersionOrders, bad_key_evidence: Sequence[tuple[int, int, int]]) -> Graph | None:

@@ -55,6 +55,7 @@ from splitbrain.checkers.transactions.verdicts import (
     DECIDED_WITHOUT_RW,
     MAX_SHOWN,
     STRICT_SERIALIZABLE,
+    add_spans,
     build_verdict,
     select_cycles,
     select_findings,
@@ -172,7 +173,7 @@ def check_register_columns(
     counts.update(searched.counts)
     outcomes = Counter(columns.outcome.tolist())
     facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes[1], "fail": outcomes[2], "info": outcomes[3], "keys": len(index.names)}
-    return build_verdict(counts, anomalies, expected, facts, DECIDED_WITHOUT_RW | searched.holds)
+    return add_spans(build_verdict(counts, anomalies, expected, facts, DECIDED_WITHOUT_RW | searched.holds), cycles, txns)
 
 
 def _decide_open_model(

@@ -25,6 +25,7 @@ from splitbrain.checkers.rw_register.large import find_array_anomalies, try_seri
 from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.versions import Versions
+from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.initial_value import InitialValueOption, replace_initial_in_columns
 from splitbrain.checkers.transactions.session_models import list_prohibited_types
 from splitbrain.checkers.transactions.txns import NEVER, Txn, format_value, read_register_txns
@@ -33,6 +34,7 @@ from splitbrain.checkers.transactions.verdicts import (
     DECIDED_WITHOUT_RW,
     MAX_SHOWN,
     STRICT_SERIALIZABLE,
+    add_spans,
     build_verdict,
     select_cycles,
     select_findings,
@@ -132,7 +134,8 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
     dependencies = infer_dependencies(versions, assumed)
     counts = Counter(finding.type for finding in findings)
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
-    _add_cycles(versions, dependencies, counts, anomalies)
+    cycles = find_cycles(versions.txns, versions.committed, dependencies)
+    _add_cycles(cycles, versions, dependencies, counts, anomalies)
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict.unknown("nothing-observed", "no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
@@ -143,7 +146,8 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
     new_anomalies = [anomaly for anomaly in searched.anomalies if anomaly.type not in counts]
     counts.update({type_: count for type_, count in searched.counts.items() if type_ not in counts})
     decided = DECIDED_BY_CYCLES - NEED_REAL_TIME if by_sessions else DECIDED_BY_CYCLES
-    return build_verdict(counts, [*anomalies, *new_anomalies], expected, facts, decided | searched.holds, searched.undecided)
+    verdict = build_verdict(counts, [*anomalies, *new_anomalies], expected, facts, decided | searched.holds, searched.undecided)
+    return add_spans(verdict, cycles, versions.txns)
 
 
 def _check_without_versions(
@@ -171,9 +175,10 @@ def _format_repeated(versions: Versions) -> str:
     )
 
 
-def _add_cycles(versions: Versions, dependencies: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
+def _add_cycles(
+    cycles: list[Cycle], versions: Versions, dependencies: Dependencies, counts: Counter[str], anomalies: list[Anomaly]
+) -> None:
     """Add the dependency cycles, contradictory version orders and fractured reads to `counts` and `anomalies`."""
-    cycles = find_cycles(versions.txns, versions.committed, dependencies)
     fractured_reads = find_fractured_reads(versions, dependencies.always)
     counts.update(cycle.type for cycle in cycles)
     counts.update({"cyclic-versions": len(dependencies.cyclic), "fractured-read": len(fractured_reads)})

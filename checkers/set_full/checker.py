@@ -211,7 +211,9 @@ class SetFull:
         )
         if violating_types:
             named = [type_ for type_ in order if type_ in violating_types]
-            return Verdict(False, anomalies=anomalies, counts=counted, not_models=violated, facts=facts, broken=named)
+            stale_reads = [entry.finding.reads[0] for entry in findings if entry.finding.type == STALE]
+            spans = {STALE: sorted((read.call, read.ret) for read in stale_reads)} if is_strict and stale_reads else {}
+            return Verdict(False, anomalies=anomalies, counts=counted, not_models=violated, facts=facts, broken=named, spans=spans)
         reasons = _describe_tolerated(counts, expected)
         if totals["unpromised"]:
             writes = format_count(totals["unpromised"], "unacknowledged write")

@@ -123,6 +123,18 @@ def select_findings(findings: Sequence[F], limit: int) -> list[F]:
     return chosen
 
 
+def add_spans(verdict: Verdict, cycles: Iterable[Cycle], txns: Sequence[Txn]) -> Verdict:
+    """Return the verdict with the span of each cycle that violates its model, from the invocation of its last transaction on."""
+    for cycle in cycles:
+        if cycle.type in verdict.broken:
+            members = [txns[source] for source, _, _ in cycle.steps if source < len(txns)]
+            span = max(txn.call for txn in members), max(txn.ops[-1] for txn in members)
+            verdict.spans.setdefault(cycle.type, []).append(span)
+    for spans in verdict.spans.values():
+        spans.sort()
+    return verdict
+
+
 def select_cycles(cycles: Sequence[Cycle]) -> list[Cycle]:
     """Return the cycles to report: the MAX_SHOWN shortest of each type."""
     by_type: dict[str, list[Cycle]] = {}

@@ -73,7 +73,7 @@ def _add_downtime(row: AssessedRow, results: Results) -> None:
         return
     # Starting the nodes is a part of the recovery, and some may serve long before the last one has started.
     row.fault_s = round(cost.healing_s - cost.from_s, 3)
-    row.recovered_s = _measure_recovery(cost, results)
+    row.recovered_s = measure_recovery(cost, results)
     if outage is not None and outage.down_s and outage.ended:
         margin_s = min(outage.precision_s, row.fault_s / 2)  # a short absence may be within the precision
         began_before_heal = outage.from_s + margin_s < cost.healing_s  # otherwise the node's return may have caused it
@@ -100,7 +100,7 @@ def _add_costs(row: AssessedRow, results: Results) -> None:
     row.stays_down = results.stays_down or (bool(primaries) and primaries.issubset(row.left_down))
 
 
-def _measure_recovery(cost: FaultCost, results: Results) -> float | None:
+def measure_recovery(cost: FaultCost, results: Results) -> float | None:
     """Return the seconds from the end of a fault until all nodes were ready, or None if that was not observed."""
     if cost.to_s is None or cost.healing_s is None or cost.rejoined_s is None or NOT_RECOVERED in results.broken:
         return None
@@ -112,6 +112,6 @@ def _add_other_steps(row: AssessedRow, results: Results) -> None:
     costs = [cost for cost in results.availability if cost.ops]
     if successors := [cost.new_primary for cost in costs if cost.new_primary]:
         row.new_primary = results.names.get(successors[-1], successors[-1])
-    observed = [seconds for cost in costs if (seconds := _measure_recovery(cost, results)) is not None]
+    observed = [seconds for cost in costs if (seconds := measure_recovery(cost, results)) is not None]
     is_complete = len(observed) == len(costs)  # a recovery that was not observed may have been the longest
     row.recovered_s = max(observed, default=None) if is_complete else None

@@ -56,12 +56,12 @@ def _check_excluded_failure(name: str, wanted: Sequence[str]) -> None:
 
 
 def adopt_round_length(plan: Plan, folder: Path) -> None:
-    """If the run in this folder was measured in episodes, set the time limit to what they took, so that its recorded faults fit."""
-    if not plan.is_measured_in_episodes:
+    """If the run in this folder ended with its faults, set the time limit to what they took, so that its recorded faults fit."""
+    if not plan.is_measured_in_episodes and not plan.may_end_with_schedule:
         return
     events = read_events(folder / "events.jsonl")
     begins = events.phase_starts
-    if "fault" not in begins or not events.has(EpisodeBegan):
+    if "fault" not in begins or not (plan.schedule or events.has(EpisodeBegan)):
         return
     if "heal" in begins:
         plan.time_limit = float(max(1, math.ceil((begins["heal"] - begins["fault"]) / 1e9)))

@@ -95,10 +95,7 @@ Schedule = Annotated[
 ]
 FinalWait = Annotated[float, seconds("Maximum wait for late data; if given, used in full while nodes differ.", group=LOAD)]
 MaxTraffic = Annotated[float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)]
-TIME_LIMIT_HELP = (
-    f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit). "
-    "Omits the assessment."
-)
+TIME_LIMIT_HELP = f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; episodes, schedules, apps: until done). Omits the assessment."
 RUN_HELP = """Test what each failure costs a system, and how to fix it.
 
 Beside a Compose file, plain `run` plays an assessment on a disposable copy: a stop, a kill, a partition, a full disk, a power cut and

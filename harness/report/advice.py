@@ -147,7 +147,8 @@ def advise_on_valid_run(results: Results) -> str:
     has_failed_over = bool((results.coverage.get("power") or {}).get("primary_changes"))
     could_play_episodes = has_failed_over and "episodes" not in results.coverage and not results.tested.get("urls")
     faults = "the episodes of --nemesis default" if could_play_episodes else "other faults (--nemesis)"
-    advice = f"one run is evidence, not proof: try a longer --time-limit, another --seed or {faults}"
+    longer = "" if results.tested.get("scheduled") else "a longer --time-limit, "  # that would add no line to a schedule
+    advice = f"one run is evidence, not proof: try {longer}another --seed or {faults}"
     if others := results.tested.get("other_workloads"):
         return f"{advice}, and the workloads that were not run: --workload {' or '.join(others)}"
     return advice

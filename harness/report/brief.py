@@ -2,6 +2,7 @@
 
 Its parts are written short (`brief_history.py`, `outline.py`), and no sentence is cut. If they need more lines, optional parts are left out
 whole, and a long list ends with a count. The example, the outage, the fix, alerts and the limits of a VALID verdict always stay.
+The table of a schedule comes on top of those lines, and may fill the screen.
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ from collections.abc import Iterable
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.headline import REST_LABEL
 from splitbrain.harness.report.summary import OTHERS_LABEL as OTHERS_LABEL
-from splitbrain.harness.report.summary import TERMINAL_COLUMNS, WIDTH, wrap_paragraph
+from splitbrain.harness.report.summary import SCHEDULE_LABEL, TERMINAL_COLUMNS, WIDTH, wrap_paragraph
 
 MAX_LINES = 16
+SCREEN_LINES = 50
 WARNINGS_LABEL = "warnings"
 LIST_LABELS = (OTHERS_LABEL, WARNINGS_LABEL, REST_LABEL)  # these have one paragraph for each finding or reason
 MAX_LISTED = 4
@@ -35,7 +37,7 @@ def format_brief(summary: Iterable[tuple[str, str]], width: int = WIDTH, reserve
         parts = [(label, _limit_list(text) if label in LIST_LABELS else text) for label, text in parts]
     wrapped = [(label, wrap_paragraph(label, text, width)) for label, text in parts]
     for optional in OPTIONAL[verdict]:
-        if sum(count_rows(lines, width) for _, lines in wrapped) + reserved > MAX_LINES:
+        if sum(count_rows(lines, width) for label, lines in wrapped if label != SCHEDULE_LABEL) + reserved > MAX_LINES:
             wrapped = [(label, lines) for label, lines in wrapped if label != optional]
     return [line for _, lines in wrapped for line in lines]
 

@@ -10,12 +10,14 @@ from collections.abc import Iterator
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report import summary
-from splitbrain.harness.report.brief import MAX_LINES, count_rows, format_brief
+from splitbrain.harness.report.brief import MAX_LINES, SCREEN_LINES, count_rows, format_brief
 from splitbrain.harness.report.cause import describe_brief_cause
 from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes
-from splitbrain.harness.report.example import describe_brief_example, get_missing_item, tell_anomaly
+from splitbrain.harness.report.example import SCENE_LABEL, describe_brief_example, describe_scene, get_missing_item, tell_anomaly
 from splitbrain.harness.report.expectation import describe_expected, describe_failure
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.headline import DETAIL_LABEL, REST_LABEL
 from splitbrain.harness.report.summary import OTHERS_LABEL, Part
 from splitbrain.harness.report.unreached import UNREACHED_LABEL, limit_unreached
 from splitbrain.harness.report.violations import (
@@ -33,6 +35,8 @@ from splitbrain.harness.store.results import Results
 
 MAX_COST_ROWS = 3
 MAX_UNREACHED = 3
+MIN_TABLE_LINES = 5
+COMMAND_LINES = 6  # for the commands that follow the verdict, which a terminal may wrap
 
 
 def build_brief_parts(results: Results) -> list[tuple[str, str]]:
@@ -41,10 +45,40 @@ def build_brief_parts(results: Results) -> list[tuple[str, str]]:
         parts = summary.collect_parts(results, (_describe_invalid, summary.describe_alerts))
     else:
         parts = [(label, _count_episodes(results) if label == "episodes" else text) for label, text in summary.build_summary_parts(results)]
+    if _has_schedule_table(results):
+        return _add_schedule_table(limit_unreached(parts, 1), results)
     whole = summary.add_cost_table(limit_unreached(parts, MAX_UNREACHED), results, MAX_COST_ROWS)
     if results.valid is not True or _fits(whole):
         return whole
     return next(filter(_fits, _shorten_valid(parts, results)), whole)
+
+
+def _has_schedule_table(results: Results) -> bool:
+    """An application's table has other columns, which set it against its database."""
+    return bool(results.tested.get("scheduled") and results.availability) and "application" not in results.tested
+
+
+def _add_schedule_table(parts: list[tuple[str, str]], results: Results) -> list[tuple[str, str]]:
+    """Return the parts with the table below the headline, in the lines of the screen that they leave."""
+    from splitbrain.harness.report.schedule_table import describe_beside_table, format_schedule_table  # the check of a file needs none
+
+    width = summary.get_output_width()
+    with isolate_failure("the table of the schedule", results.path) as failed:
+        above = 1 + sum(label in (DETAIL_LABEL, REST_LABEL) for label, _ in parts)
+        below = [*describe_beside_table(results), *_drop_unplayed(parts[above:], results)]
+        others = count_rows(format_brief([*parts[:above], *below], width), width)
+        table = format_schedule_table(
+            results, width - len(summary.TABLE_INDENT), max(MIN_TABLE_LINES, SCREEN_LINES - others - COMMAND_LINES)
+        )
+        return [*parts[:above], (summary.SCHEDULE_LABEL, "\n".join(table)), *below]
+    return [*parts, *(("warning", escape_line(failure)) for failure in failed)]
+
+
+def _drop_unplayed(parts: list[tuple[str, str]], results: Results) -> list[tuple[str, str]]:
+    """Return the parts without `never fired`, if the table has a row for each of those lines."""
+    reasons = {why for _, why in results.tested.get("unplayed") or ()}
+    is_told = reasons.issuperset(results.coverage.get("idle_lines") or ())
+    return [(label, text) for label, text in parts if label != "never fired" or not is_told]
 
 
 def _shorten_valid(parts: list[tuple[str, str]], results: Results) -> Iterator[list[tuple[str, str]]]:
@@ -108,6 +142,7 @@ def _illustrate(results: Results, violations: Violations, anomaly: Anomaly | Non
         if find_losing_fault(results) is not None:  # that headline lacks the name by which results.json and `explain` know it
             lines[-1] += f" ({anomaly.type})"
         yield "example", lines
+        yield SCENE_LABEL, describe_scene(anomaly, results)
     elif _is_replaced_by_missing_item(results, anomaly):
         yield "example", get_missing_item(results)
     elif anomaly is not None:

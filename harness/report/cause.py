@@ -19,7 +19,20 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.timeline.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.util.formatting import format_count, format_name_list, join_with_and, merge_repeats
-from splitbrain.harness.core.verdicts.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
+from splitbrain.harness.core.verdicts.verdict import (
+    SERVING,
+    Anomaly,
+    AtEnd,
+    Downtime,
+    Episode,
+    Example,
+    Happened,
+    Known,
+    Loss,
+    Primaries,
+    Scene,
+    Tally,
+)
 from splitbrain.harness.store.results import Results
 
 LOG_LABEL = "node logs"  # of quoted log lines, in which node names are not replaced
@@ -67,8 +80,14 @@ def _describe_earliest(results: Results, example: Example, shown: Anomaly | None
     """Yield what happened around the earliest violation, and what the others have in common with it."""
     if needs_no_fault(example):
         yield "not an injected fault: this happened during normal operation"
+        if example.tally is not None and example.tally.before < example.tally.of:
+            yield _describe_other_cases(example, results)
         return
     happened = example.happened
+    if shown is not None and shown.scene is not None and not _is_earliest(shown, example):
+        yield _describe_shown(shown.scene, most)
+        yield _describe_stale_reads(results) or _describe_other_cases(example, results)
+        return
     # If it came before the first fault and nothing happened then, the next sentence says all.
     if happened or not example.before:
         events = _describe_events(happened, moves=not happened.faults, most=most)
@@ -77,6 +96,18 @@ def _describe_earliest(results: Results, example: Example, shown: Anomaly | None
         yield _describe_stale_reads(results) or _describe_other_cases(example, results)
     elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
         yield _describe_other_cases(example, results)
+
+
+def _is_earliest(shown: Anomaly, example: Example) -> bool:
+    is_alike = (shown.type, shown.kind, shown.key) == (example.type, example.kind, example.key)
+    return is_alike and (shown.scene is None or shown.scene.at_s == example.between_s[1])
+
+
+def _describe_shown(scene: Scene, most: int | None) -> str:
+    """Describe the candidates for the verdict's example, if that is not the earliest violation."""
+    named = scene.candidates[:most]
+    more = f"; or {len(scene.candidates) - len(named)} more (--details)" if len(named) < len(scene.candidates) else ""
+    return f"when the example went wrong (by {scene.at_s:.1f} s): {'; or '.join(named) or 'no fault was active'}{more}"
 
 
 def describe_brief_cause(results: Results, shown: Anomaly | None, is_fault_named: bool) -> Iterator[tuple[str, list[str]]]:
@@ -239,7 +270,7 @@ def _describe_onset(results: Results, example: Example, shown: Anomaly | None) -
     when = f"at {first_bad_s:.1f} s or earlier"
     if last_good_s is not None:
         when = f"between {last_good_s:.{digits}f} s and {first_bad_s:.{digits}f} s"
-    if shown is not None and (shown.type, shown.kind, shown.key) == (example.type, example.kind, example.key):
+    if shown is not None and _is_earliest(shown, example):
         return f"when the example went wrong ({when})"
     name = str(example.key)
     key = f" on key {name if len(name) <= MAX_KEY_CHARS else f'{name[:MAX_KEY_CHARS]}…'}" if example.key is not None else ""
@@ -361,17 +392,19 @@ def describe_multiple_primaries(periods: Sequence[Primaries]) -> str:
 
 
 def _describe_other_cases(example: Example, results: Results) -> str:
-    """Describe whether the reported violations had a fault in common, or occurred without one."""
-    without_fault_count = example.during.get("", 0)
-    if example.of < 2 or example.of == without_fault_count:
+    """Describe whether the violations had a fault in common, or occurred without one."""
+    tally = example.tally or Tally(example.of, example.before, example.during)
+    without_fault_count = tally.during.get("", 0)
+    if tally.of < 2 or tally.of == without_fault_count:
         return ""
     total = _count_violations(results)
-    cases = f"the {example.of} violations{'' if total == example.of else ' kept as examples'}"
-    if example.before:
-        return f"{example.before} of {cases} happened before the first fault, {WITHOUT_FAULTS}"
+    which = "" if total == tally.of else " that were dated" if example.tally else " kept as examples"
+    cases = f"the {tally.of:,} violations{which}"
+    if tally.before:
+        return f"{tally.before:,} of {cases} happened before the first fault, {WITHOUT_FAULTS}"
     if without_fault_count:
-        return f"{without_fault_count} of {cases} happened while no fault was active"
-    common_kinds = sorted(kind for kind, count in example.during.items() if count == example.of)
+        return f"{without_fault_count:,} of {cases} happened while no fault was active"
+    common_kinds = sorted(kind for kind, count in tally.during.items() if count == tally.of)
     return f"each of {cases} coincided with {' and '.join(map(_name_fault, common_kinds))}" if common_kinds else ""
 
 

@@ -16,8 +16,10 @@ import msgspec
 
 from splitbrain.harness.check.final_reads.missing_write import describe_missing_write
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdicts.verdict import Anomaly
+from splitbrain.harness.core.settings.durations import format_latency
+from splitbrain.harness.core.util.formatting import format_count, join_with_and
+from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Scene
 from splitbrain.harness.report.log_example import format_log_operation
 from splitbrain.harness.report.values import format_value, split_key
 from splitbrain.harness.store.files import is_regular_file
@@ -36,6 +38,8 @@ MAX_MESSAGE_CHARS = 2000
 DEPENDENCY_NAMES = {"ww": "write-write", "wr": "write-read", "rw": "read-write", "realtime": "real time", "process": "session order"}
 OUTCOME_NAMES = {"ok": "committed", "fail": "aborted", "info": "outcome unknown"}
 COUNTER_KINDS = ("held-twice-lost", "lost-change")  # anomalies about the counter that a lease protects
+SCENE_LABEL = "happened"
+MAX_SCENE_FAULTS = 2
 WHY = "why this is wrong: "
 _OP_NUMBERS = re.compile(r" \(#\d+(?:[-–]#\d+)?\)")
 _QUOTED_TRANSACTION = re.compile(r"T\d+ = \(.*?\) by process \S+, #\d+(?:–#\d+)?(?:, \w+)?\. ")
@@ -57,7 +61,7 @@ def describe_example(anomaly: Anomaly, results: Results) -> list[str]:
     """Return the lines of the example. A user's own message is shown as it was written."""
     if anomaly.type in results.meanings:
         return [_shorten_message(anomaly.message)]
-    if anomaly.witness.get("txns") and (lines := _describe_transactions(anomaly)):
+    if anomaly.witness.get("txns") and (lines := _describe_transactions(anomaly, results)):
         return lines
     return _describe_operations(anomaly, _read_cited(anomaly, results))
 
@@ -76,6 +80,46 @@ def describe_brief_example(anomaly: Anomaly, results: Results) -> list[str]:
     if sentence := _describe_lost_element(anomaly, operations):
         return [sentence]
     return _describe_operations(anomaly, operations if len(operations) <= MAX_BRIEF_OPERATIONS else [])
+
+
+def describe_scene(anomaly: Anomaly, results: Results) -> str:
+    """Say on which nodes, when and during which fault an anomaly of a run showed. A lost write has a timeline instead."""
+    scene = anomaly.scene
+    if scene is None or not anomaly.ops or anomaly.type in ("lost-write", *MEASURED_TYPES):
+        return ""
+    when = f"at {scene.at_s:.1f} s, {describe_faults_then(scene)}"
+    if stale_read := _describe_stale_read(anomaly, results):
+        return f"{when}: {stale_read}"
+    return f"on {join_with_and(scene.nodes)} {when}" if scene.nodes else when
+
+
+def describe_faults_then(scene: Scene) -> str:
+    """Return a phrase such as `during cut (n1 isolated)`."""
+    if not scene.during:
+        return f"after {scene.after} had ended" if scene.after else "before any fault"
+    others = len(scene.during) - MAX_SCENE_FAULTS
+    return f"during {join_with_and([*scene.during[:MAX_SCENE_FAULTS], *([format_count(others, 'more fault')] if others > 0 else [])])}"
+
+
+def _describe_stale_read(anomaly: Anomaly, results: Results) -> str:
+    """Describe a transaction of a cycle that missed a write which was acknowledged before it began, or return ""."""
+    misses = [edge for edge in anomaly.witness.get("edges") or () if edge["kind"] == "rw"]
+    if len(misses) != 1:
+        return ""
+    operations = _read_transactions(anomaly, results)
+    read, _ = operations.get(misses[0]["from"], (None, None))
+    _, write = operations.get(misses[0]["to"], (None, None))
+    if read is None or write is None or write.type != OK or write.index > read.index or not (read.node and write.node):
+        return ""
+    age = format_latency((read.time - write.time) / 1e9)
+    return f"a stale read on {read.node} missed a write that {write.node} had acknowledged {age} earlier"
+
+
+def _read_transactions(anomaly: Anomaly, results: Results) -> dict[str, CitedOperation]:
+    """Return the operations of a run's witness by the names of its transactions."""
+    names = {txn["ops"][0]: txn["name"] for txn in anomaly.witness.get("txns") or () if txn["ops"]}
+    operations = _read_operations(Path(results.path) / "history.jsonl", names)
+    return {names[each.entries[0].index]: each for each in operations if each.entries[0].index in names}
 
 
 def tell_anomaly(anomaly: Anomaly) -> str:
@@ -142,7 +186,7 @@ def _shorten_message(message: str) -> str:
     return f"{message[:kept]} [{len(message) - 2 * kept:,} characters omitted; `splitbrain explain` shows all] {message[-kept:]}"
 
 
-def _describe_transactions(anomaly: Anomaly) -> list[str]:
+def _describe_transactions(anomaly: Anomaly, results: Results) -> list[str]:
     """Return a line for each transaction and each dependency, and the conclusion. Return [] if only the message can explain it."""
     witness = anomaly.witness
     txns = witness["txns"]
@@ -157,7 +201,8 @@ def _describe_transactions(anomaly: Anomaly) -> list[str]:
     # In long lists, keep the elements that these transactions wrote or that the witness names.
     relevant = [(mop[1], mop[2]) for txn in txns for mop in txn["value"] if mop[0] != "r"]
     relevant += [(anomaly.key, witness.get("element")), *((edge.get("key"), edge.get("value")) for edge in edges)]
-    return [*(_format_transaction(txn, keys, relevant) for txn in txns), *reasons]
+    operations = _read_transactions(anomaly, results)
+    return [*(_format_transaction(txn, operations.get(txn["name"]), keys, relevant) for txn in txns), *reasons]
 
 
 def _explain_transactions(anomaly: Anomaly) -> list[str]:
@@ -173,8 +218,10 @@ def _explain_transactions(anomaly: Anomaly) -> list[str]:
     return [WHY + _shorten_message(conclusion)] if quoted else []
 
 
-def _format_transaction(txn: Mapping[str, Any], keys: Sequence[Any], relevant: Sequence[tuple[Any, Any]]) -> str:
-    """Format a transaction, as in `T1 (process 0, request #13, committed): read x = [1, 2]; append 3 to x`."""
+def _format_transaction(
+    txn: Mapping[str, Any], operation: CitedOperation | None, keys: Sequence[Any], relevant: Sequence[tuple[Any, Any]]
+) -> str:
+    """Format a transaction, as in `T1 (process 0 on n1, request #13 at 6.812 s, committed): read x = [1, 2]; append 3 to x`."""
     mops = txn["value"]
     shown = mops if len(mops) <= MAX_MICRO_OPS else [mop for mop in mops if mop[1] in keys] or mops[:MAX_MICRO_OPS]
     steps = []
@@ -189,6 +236,9 @@ def _format_transaction(txn: Mapping[str, Any], keys: Sequence[Any], relevant: S
     if omitted := len(mops) - len(shown):
         steps.append(f"and {format_count(omitted, 'other operation')}")
     request = "".join(f", request #{index}" for index in txn["ops"][:1])
+    if operation is not None:
+        sent = operation.entries[0]
+        request = f"{f' on {sent.node}' if sent.node else ''}{request} at {sent.time / 1e9:.3f} s"
     return f"{txn['name']} (process {txn['process']}{request}, {OUTCOME_NAMES.get(txn['outcome'], txn['outcome'])}): {'; '.join(steps)}"
 
 

@@ -22,6 +22,7 @@ MIN_ADDED_FAILURES = 0.01
 OVER_LIMIT = " (!)"
 OPTIONAL_COLUMNS = ("rejoined", "new primary", "reads down")  # the short table leaves them out in this order, if it is too wide
 MAX_STEPS = 12
+MAX_NAMES = 2  # of a row with more faults, `describe_steps` says what they did
 ROUNDING_S = 0.1  # outages are printed with one decimal
 MAX_UNSTATED_PRECISION_S = 1.0  # the terminal's table states only a worse one
 
@@ -189,6 +190,18 @@ def _rank(row: FaultCost) -> tuple[float, ...]:
     return *violations, row.lost or 0, row.maybe_lost, len(row.not_rejoined), *degradation, bool(row.new_primary), row.rejoined_s or 0.0
 
 
+def describe_slowdown(row: FaultCost) -> str:
+    """Return the latency and the failed requests of a row if they broke a limit, or were worse than usual without an outage; or ""."""
+    has_outage = any(outage and outage.down_s for outage in (row.writes, row.reads))
+    is_slower = row.latency is not None and _is_slower(row.latency.p99_s, row.latency.healthy_p99_s)
+    figures = []
+    if row.too_slow or (is_slower and not has_outage):
+        figures.append(f"p99 latency {_format_slowest(row, in_full=False)}")
+    if _has_more_failures(row) and not has_outage:
+        figures.append(f"failed requests {_format_failures(row)}")
+    return " and ".join(figures)
+
+
 def _is_slower(latency_s: float, healthy_s: float | None) -> bool:
     return healthy_s is not None and latency_s >= max(MIN_SLOWDOWN * healthy_s, healthy_s + MIN_ADDED_LATENCY_S)
 
@@ -213,6 +226,7 @@ def _list_cells(results: Results, rows: Sequence[FaultCost], in_full: bool) -> l
         "new primary": _format_failover,
         "rejoined": _format_rejoin,
         "lost" if application else "lost writes": lambda row: _format_loss(row, has_room=in_full or not application),
+        "violations": lambda row: f"{sum(row.violations.values()):,}" if in_full and row.violations else NOTHING,
         "doubled": lambda row: NOTHING if row.doubled is None else f"{row.doubled:,}",
     }
     columns = [[title, *(label_nodes(format_cell(row), results.names) for row in rows)] for title, format_cell in formats.items()]
@@ -229,7 +243,9 @@ def _align(cells: list[list[str]]) -> list[str]:
 def _format_fault(row: FaultCost) -> str:
     if not row.ops:
         return row.fault
-    return f"{row.fault}, {'to the end' if row.to_s is None else _format_seconds(row.to_s - row.from_s)}"
+    name = f"{' + '.join(row.names)}: " if 0 < len(row.names) <= MAX_NAMES else ""
+    text = f"{name}{row.fault}, {'to the end' if row.to_s is None else _format_seconds(row.to_s - row.from_s)}"
+    return f"{text} (not tested)" if row.untested else text
 
 
 def _format_outage(row: FaultCost, outage: Outage | None, in_full: bool) -> str:

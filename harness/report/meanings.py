@@ -91,6 +91,8 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "precommitted-read": "a consumer saw a message before it was committed",
     # transactions
     **CYCLE_MEANINGS,
+    "G-single-item-realtime": "a transaction missed a write that came before it in real time, as in a stale read",
+    "G-single-item-process": "a transaction missed a write that came before it by the order of a client's own requests",
     "G1a": "a transaction read a write of an aborted transaction",
     "G1b": "a transaction read an intermediate value that its writer later overwrote",
     "internal": "a transaction's read contradicts its own earlier reads or writes",

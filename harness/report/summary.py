@@ -38,7 +38,7 @@ from splitbrain.harness.report.broken_containers import describe_broken_containe
 from splitbrain.harness.report.cause import LOG_LABEL, describe_cause, describe_multiple_primaries
 from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes, describe_places
-from splitbrain.harness.report.example import describe_example, get_missing_item
+from splitbrain.harness.report.example import SCENE_LABEL, describe_example, describe_scene, get_missing_item
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.fault_costs import (
@@ -74,11 +74,13 @@ MAX_OPTION_CHARS = 80  # characters of an option's value
 WIDTH = 118
 MAX_VERDICT_LINE_CHARS = 150
 MIN_WIDTH = 60
+MAX_IDLE_NAMED = 2
 TERMINAL_COLUMNS = 120
 LABEL_COLUMNS = 16  # columns before the text
 OTHERS_LABEL = "also found"
 OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
+SCHEDULE_LABEL = "schedule"  # likewise, for the table of a schedule's faults
 TABLE_INDENT = "  "
 ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left broken", "left behind", "your data")
 ASSUMES_LABEL = "assumes"
@@ -264,7 +266,7 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
 
     A command is never broken, so that it can be copied: the terminal wraps it.
     """
-    if label == TABLE_LABEL:
+    if label in (TABLE_LABEL, SCHEDULE_LABEL):
         return [TABLE_INDENT + row for row in text.split("\n")]
     prefix = f"{label:<9}" if label.isupper() else format_labelled(name_label(label))
     margin = " " * len(prefix)
@@ -307,6 +309,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
             yield "missing write", get_missing_item(results)
             lines[-1] += f" (an example of {name_type(results, example.type)})"
         yield "example", lines
+        yield SCENE_LABEL, describe_scene(example, results)
     yield SQL_LABEL, summarize_sql(example)
     yield LAST_FAULT_LABEL, describe_last_fault(example)
     if not violations.names_cause:
@@ -422,7 +425,8 @@ def _describe_clean_check(results: Results) -> str:
     rules = f"the rule{'s' if len(results.rules) > 1 else ''} {format_name_list(results.rules)}" if results.rules else "the guarantees"
     amount = f" in {format_count(ops, 'operation')}" if ops else ""
     if "by_f" in stats and succeeded < ops:
-        amount += f" ({succeeded:,} succeeded)"
+        refused = f", {stats['refused']:,} refused by followers" if "refused" in stats else ""
+        amount += f" ({succeeded:,} succeeded{refused})"
     if accepted := describe_accepted_loss(results):
         return f"{accepted}; no other violation was found{amount}"
     return f"no violation of {describe_checked(results) or name_guarantee(results.expected) or rules} was found{amount}"
@@ -450,10 +454,17 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
     yield "places", describe_places(coverage)
     yield "not tested", format_exclusions(_list_untested_faults(coverage))
     yield "scope", _describe_untested_application(coverage)
-    yield "not exercised", "; ".join(coverage.get("not_exercised") or ())
+    yield "not exercised", "; ".join([*(coverage.get("not_exercised") or ()), *_list_idle_injections(results)])
     # Warnings and the reasons for an incomplete verdict have their own parts.
     notes = [note for note in results.notes if note not in results.warnings and note not in results.incomplete]
     yield "note", "; ".join(notes)
+
+
+def _list_idle_injections(results: Results) -> list[str]:
+    """Name a schedule's injections that tested nothing."""
+    rows = [row for row in results.availability if row.untested and results.tested.get("scheduled")]
+    texts = [f"{''.join(row.names) or 'the fault'} at {row.from_s:.1f} s ({row.fault}): {row.untested}" for row in rows[:MAX_IDLE_NAMED]]
+    return [*texts, f"and {len(rows) - len(texts)} more like that"] if len(rows) > len(texts) else texts
 
 
 def _describe_untested_application(coverage: Mapping[str, Any]) -> str:

@@ -58,7 +58,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     rate: float = defaults.RATE
     concurrency: str = defaults.CONCURRENCY
     time_limit: float = defaults.TIME_LIMIT
-    round_limit: float = 0.0  # if set, the default plays each episode once, for at most this long, and not for `time_limit`
+    round_limit: float = 0.0  # if set, the episodes or the schedule are played once, for at most this long, and not for `time_limit`
     healthy: float = defaults.HEALTHY
     seed: int = 0
     consistency: str = ""
@@ -142,9 +142,14 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         return self.round_limit > 0 and self.has_only_default_faults
 
     @property
+    def may_end_with_schedule(self) -> bool:
+        """Whether the faults end when the schedule is done. If that repeats without end, `time_limit` applies after all."""
+        return self.round_limit > 0 and bool(self.schedule)
+
+    @property
     def max_fault_phase_s(self) -> float:
         """The longest that the fault phase can last."""
-        return max(self.time_limit, self.round_limit) if self.is_measured_in_episodes else self.time_limit
+        return max(self.time_limit, self.round_limit) if self.is_measured_in_episodes or self.may_end_with_schedule else self.time_limit
 
     @property
     def nemesis_words(self) -> list[str]:

@@ -67,8 +67,9 @@ class Results(msgspec.Struct):
                        "own": the settings that the run took from it; "defect": a defect that the target saw, which explains the violations;
                        "assumes": the safe settings of the run's clients that an application's driver may lack;
                        "applied": in the run of the row `apply`, the services that the override has "recreated", "added" and left "down";
+                       "scheduled": true if the faults were a schedule's lines; "unplayed": [name, why] for those never injected;
                        "application" and "database": their names, if the load went to one and the faults to the other
-    availability       what each fault, or group of overlapping ones, cost: downtime, failover, rejoin and lost writes
+    availability       what each fault, episode or group with a shared outage cost: downtime, failover, rejoin and lost writes
     fixes              if invalid: the system's settings that explain the violations, and what to change
     new_lines          if invalid: a few log lines of a kind that no node had logged before the first fault, errors first
     convergence        if the nodes can dump their data: how the replicas converged

@@ -42,6 +42,7 @@ class Judged:
     """The verdict of a run or a check. str() gives the same text as the command.
 
     valid    True only if no anomaly was found and enough happened to find one; with allow_unknown also if the verdict is unknown
+    invalid  True only if a violation was found; unlike `not valid`, it is False if the verdict is unknown
     unknown  True if the verdict is unknown; `results.reason` says why
     results  all fields of results.json, as attributes
     folder   the run's folder, or the file that was checked
@@ -49,6 +50,7 @@ class Judged:
 
     def __init__(self, results: Results, allow_unknown: bool = False) -> None:
         self.results, self.folder = results, Path(results.path)
+        self.invalid = results.valid is False
         self.unknown = results.valid == "unknown"
         self.valid: bool = results.valid is True or (allow_unknown and self.unknown)
 

@@ -23,6 +23,7 @@ from splitbrain.harness.core.nemesis.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.nemesis.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
+from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, OPTIONAL_POINT_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.records.conditions import FaultCondition
@@ -32,11 +33,12 @@ from splitbrain.harness.store.plan import ANY_FAULT
 from splitbrain.nemeses.schedule import blackout
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
+from splitbrain.nemeses.schedule.ending import ScheduleEnd, is_finite
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
 from splitbrain.nemeses.schedule.episode_player import TYPICAL_EPISODE_T, EpisodePlayer, Slot, suggest_time_limit
 from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, list_uninstalled_episodes, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
-from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
+from splitbrain.nemeses.schedule.generator import ScheduleGenerator, schedule_generator, thread_name
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, normalize_fault_name
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.opening import min_time_limit
@@ -70,6 +72,7 @@ class ScheduleDriver:
 
     `lines` has first the schedule's own lines, and then those of its episodes. `episodes` names the episodes that will be played, and
     `left_out_episodes` maps the others to the faults that they lack. With `is_single_round`, the fault phase ends when each was played.
+    With `ends_when_done`, it ends with the schedule's own lines. In both cases, `time_limit_s` is only the longest that it may take.
 
     `clearance` is the gate's decision on all known faults. `left_out` maps those that this schedule has to do without to the reason.
     `passed_over` does so for the unsupported ones that it does not depend on: those of mixes, episodes, and lines with a fallback.
@@ -90,6 +93,11 @@ class ScheduleDriver:
         self._note_left_out(wanted)
         self.left_out_episodes: dict[str, list[str]] = {}
         self._episodes_limit_s = request.round_limit_s or request.time_limit_s
+        self._patience_s = request.time_limit_s
+        self.ends_when_done = path is not None and self._has_end(path, request.finite_limit_s)
+        if self.ends_when_done:
+            self.time_limit_s = request.finite_limit_s
+            self._context = self._context._replace(time_limit_s=self.time_limit_s)
         file_lines, episodes = self._read_request(request, cluster)
         self.is_single_round = bool(episodes and request.round_limit_s)
         self._is_one_failure = bool(request.episode)
@@ -117,6 +125,16 @@ class ScheduleDriver:
         self.asked: list[str] = list(dict.fromkeys([*explicit, *(line.fault for line in active), *self.left_out]))
         self.asked = self.asked or list(self.passed_over) or wanted  # the run must not pass as one for which no fault was requested
         self.loose = set(self.asked) - set(explicit) - (self.left_out.keys() & self.clearance.named)
+
+    def _has_end(self, path: Path, limit_s: float) -> bool:
+        """Return whether a schedule can be played to its end. The shipped ones, mixes and episodes fill the time that they are given."""
+        if not limit_s or path.parent == SHIPPED_FOLDER or any(load_schedule(path).get(key) for key in ("mix", "episode", "otherwise")):
+            return False
+        try:
+            lines = read_schedule(path, self._context._replace(time_limit_s=limit_s))
+        except UsageError:  # a line repeats too often for this limit, or has a mistake that the next reading reports
+            return False
+        return bool(lines) and is_finite(lines, limit_s)
 
     def _find_named_faults(self, request: ScheduleRequest, nemesis: Sequence[str], path: Path | None) -> set[str]:
         """Return the faults that the user has asked for by name."""
@@ -420,9 +438,16 @@ class ScheduleDriver:
 
     def generator(self, start_ns: int, end_ns: int) -> Any:
         """Return the generator of the schedule's operations for the fault phase (in nanoseconds since the run's start)."""
-        instant = frozenset(name for name, fault in self.faults.items() if fault.instant)
-        own = schedule_generator(self._own_lines, instant, start_ns, end_ns)
+        own = self._generate_own(start_ns, end_ns)
         return any_of(own, EpisodeGenerator(end_ns)) if self._slots else own
+
+    def make_end(self, start_ns: int, end_ns: int, requires: Iterable[Require]) -> ScheduleEnd:
+        """With `ends_when_done`, return what provides the generator and knows when it is done. `requires` are the workload's."""
+        return ScheduleEnd(self._generate_own(start_ns, end_ns), requires, round(self._patience_s * 1e9))
+
+    def _generate_own(self, start_ns: int, end_ns: int) -> ScheduleGenerator:
+        instant = frozenset(name for name, fault in self.faults.items() if fault.instant)
+        return schedule_generator(self._own_lines, instant, start_ns, end_ns)
 
     def make_player(self, stage: EpisodeStage) -> EpisodePlayer | None:
         """Return what plays the episodes through the generator and accounts for them, or None if the schedule has none."""
@@ -460,6 +485,7 @@ class ScheduleDriver:
                 line.fault,
                 self._idle_reason(index, line, failures.get(index, "")),
                 point=bool(line.point) and not line.is_optional,
+                name=line.name,
             )
             for index, line in enumerate(self.lines)
             if index not in injected

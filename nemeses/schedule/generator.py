@@ -23,7 +23,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
 from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED
 from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
-from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent
+from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent, required_facts
 from splitbrain.nemeses.schedule.line import Line
 
 WAITING, INJECTING, HOLDING, HEALING = range(4)
@@ -102,6 +102,29 @@ class ScheduleGenerator(Generator):
     def is_active(self) -> bool:
         """Return whether a fault is in effect, on its way, or due at a known time."""
         return any(state is not None and (state.mode != WAITING or state.due != NEVER) for state in self.states)
+
+    def has_next_step(self) -> bool:
+        """Return whether an injection or a heal is under way or due at a known time. An injection after the end does not count."""
+        alive = [(line, state) for line, state in zip(self.lines, self.states, strict=True) if state is not None]
+        is_timed = any(state.mode == HOLDING and line.lasts is not None for line, state in alive)
+        return is_timed or any(state.mode in (INJECTING, HEALING) or state.due < self.end for _, state in alive)
+
+    def find_last_opening(self) -> int:
+        """Return the latest time from which a waiting line heeds its condition."""
+        waiting = (line for line, state in zip(self.lines, self.states, strict=True) if state is not None and state.due == NEVER)
+        return self.start + round(max((line.window[0] for line in waiting), default=0.0) * 1e9)
+
+    def is_open(self, time: int) -> bool:
+        """Return whether a fault is in effect, or a line waits for something that can happen without a step of another line."""
+        for line, state in zip(self.lines, self.states, strict=True):
+            if state is None:
+                continue
+            if state.mode != WAITING:
+                return True
+            can_begin = state.due == NEVER and time - self.start <= line.window[1] * 1e9
+            if can_begin and (state.seen >= 0 or line.point or required_facts(line.when)):
+                return True
+        return False
 
     def _get_thread(self, line_index: int) -> str:
         return thread_name(self.part.first_line + line_index)

@@ -77,6 +77,7 @@ class Line(msgspec.Struct, frozen=True):
     loose    true if a mix or a search generated it, so that the user did not ask for this particular line
     limits   what its fault may cost, as pairs such as ("max_outage", 10.0); each replaces the option of that name
     is_left_out  it never begins, because this run cannot or may not inject its fault
+    is_endless   it repeats at intervals until the time limit, whatever that is
     is_optional  a run that misses its crash point may still be valid
     """
 
@@ -99,6 +100,7 @@ class Line(msgspec.Struct, frozen=True):
     after_evidence: str = ""
     linger_evidence: str = ""
     is_optional: bool = False
+    is_endless: bool = False
 
     @property
     def point(self) -> PointCondition | None:
@@ -259,6 +261,7 @@ def _parse_line(
         after_evidence=after_evidence,
         linger_evidence=linger_evidence,
         is_optional=_parse_optional(raw, when, location),
+        is_endless="every" in raw and not times and window_end >= context.time_limit_s,
     )
 
 

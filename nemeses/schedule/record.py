@@ -6,10 +6,11 @@ history's nemesis operations are used, so that a killed run gets its schedule to
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.check.timeline.intervals import has_killed_nodes
+from splitbrain.harness.check.timeline.intervals import get_line_name, has_killed_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.nemesis.fault import Fault
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
@@ -25,6 +26,7 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
     import tomli_w
 
     lines: dict[int, dict[str, Any]] = {}  # history index of an injection -> its line
+    names: dict[int, str] = {}  # the same -> the name that the user gave it
     pending: dict[int | str, Op] = {}  # nemesis process -> its open invocation
     for op in ops:
         if op.is_client:
@@ -39,8 +41,13 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
             continue
         if op.f != "heal" and op.f in faults and isinstance(op.value, dict) and (op.type != FAIL or _has_run(op)):
             lines[invoke.index] = _injection_to_line(invoke, op, start_ns, faults[op.f])
+            names[invoke.index] = get_line_name(invoke.value)
     for line in lines.values():
         _arm_by_cause(line, lines)
+    uses = Counter([*names.values(), *(line.get("name") for line in lines.values())])
+    for index, name in names.items():
+        if name and uses[name] == 1:  # two lines cannot have the same name
+            lines[index].setdefault("name", name)
     ordered = sorted(lines.values(), key=lambda line: int(line["began_ns"]))  # in the order in which they began
     for line in ordered:
         line.pop("began_ns")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator
-from itertools import combinations
+from itertools import combinations, islice
 from math import inf
 
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
@@ -34,6 +35,7 @@ def list_mismatches(run: Run) -> list[str]:
         compare_lost_seconds,
         compare_fixes,
         compare_downtime,
+        compare_rows,
         compare_rejoins,
         compare_terms,
         compare_failovers,
@@ -128,13 +130,51 @@ def compare_fixes(run: Run, truth: Truth) -> Iterator[str]:
 
 def compare_rejoins(run: Run, truth: Truth) -> Iterator[str]:
     """No node is said to have rejoined while it was still absent."""
-    for cost in run.results.availability:
+    rows = run.results.availability
+    for cost in rows:
         if cost.rejoined_s is None or cost.to_s is None:
             continue
+        others = [row for row in rows if row is not cost and row.ops and row.from_s < cost.to_s and cost.from_s < (row.to_s or inf)]
+        injected_s = [_get_time_s(run, injection) for row in others for injection in row.ops]
         rejoined_s = cost.to_s + cost.rejoined_s
         absences = [absence for absence in truth.absences if cost.from_s - ROUNDING_S <= absence.from_s < cost.to_s]
+        if others:  # then a row answers only for the nodes that it took away, and that no other fault has kept away
+            own_s = [_get_time_s(run, injection) for injection in cost.ops]
+            absences = [each for each in absences if _is_among(each.from_s, own_s) and not _is_shared(each, others, injected_s)]
         if late := [absence.node for absence in absences if _get_end(absence) > rejoined_s + ROUNDING_S]:
             yield f"{cost.fault}: all are said to have rejoined at {rejoined_s:.3f} s, when {late} did not answer"
+
+
+def _is_shared(absence: Period, others: Iterable[FaultCost], injected_s: Iterable[float]) -> bool:
+    """Return whether another row's fault ended or began during an absence."""
+    return any(absence.from_s <= time_s <= _get_end(absence) for time_s in (*injected_s, *(row.to_s or inf for row in others)))
+
+
+def _get_time_s(run: Run, position: int) -> float:
+    with (run.folder / "history.jsonl").open("rb") as file:
+        return float(json.loads(next(islice(file, position + 1, None)))["time"]) / 1e9  # the first line is the header
+
+
+def _is_among(time_s: float, times_s: Iterable[float]) -> bool:
+    return any(abs(time_s - each) <= ROUNDING_S for each in times_s)
+
+
+def compare_rows(run: Run, truth: Truth) -> Iterator[str]:
+    """An outage that truly began with an injection is in the row of that injection, and no row's outage is older than its faults."""
+    rows = [cost for cost in run.results.availability if cost.ops]
+    for cost in rows:
+        injected_s = [_get_time_s(run, injection) for injection in cost.ops]
+        longest_s = cost.writes.down_s + cost.writes.precision_s if cost.writes else 0.0
+        for period in truth.outages:
+            if period.to_s is None or not _is_among(period.from_s, injected_s):
+                continue
+            is_seen = any(
+                row.writes and row.writes.down_s and _measure_overlap([period], row.writes.from_s, row.writes.to_s) for row in rows
+            )
+            if is_seen and period.to_s - period.from_s > max(longest_s, MIN_OUTAGE_S) + ROUNDING_S:
+                yield f"{cost.fault} stopped writes from {period.from_s:.3f} to {period.to_s:.3f} s, but its row has {longest_s:.3f} s"
+        if cost.writes is not None and cost.writes.down_s and cost.writes.to_s < cost.from_s:
+            yield f"{cost.fault} is charged with an outage that ended at {cost.writes.to_s} s, before it began"
 
 
 def compare_downtime(run: Run, truth: Truth) -> Iterator[str]:
@@ -194,8 +234,14 @@ def compare_failovers(run: Run, truth: Truth) -> Iterator[str]:
             terms = [term for term in truth.terms if term.node == cost.new_primary and term.from_s >= cost.from_s - POLL_S]
             if not any(at_s is None or term.from_s - ROUNDING_S <= at_s <= _get_end(term) + ROUNDING_S for term in terms):
                 yield f"{cost.fault}: {cost.new_primary} is said to have taken over, and served at {at_s} s"
-        elif cost.ops and (successor := _find_lasting_successor(truth, cost)):
+        elif cost.ops and (successor := _find_lasting_successor(truth, cost)) and not _is_in_overlapping_row(run, cost, successor):
             yield f"{cost.fault}: {successor.node} took over at {successor.from_s:.3f} s, which is not reported"
+
+
+def _is_in_overlapping_row(run: Run, cost: FaultCost, takeover: Period) -> bool:
+    """Return whether a takeover is reported for another fault that began before it, and overlapped with this row's."""
+    others = [row for row in run.results.availability if row is not cost and row.new_primary == takeover.node]
+    return any(row.from_s <= takeover.from_s and cost.from_s < (row.to_s or inf) for row in others)
 
 
 def _find_lasting_successor(truth: Truth, cost: FaultCost) -> Period | None:

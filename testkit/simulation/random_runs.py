@@ -48,10 +48,15 @@ def draw_lines(rng: Random, store: Store) -> list[dict[str, Any]]:
     return lines
 
 
-def play_random_run(folder: Path, seed: int) -> Run:
-    """Play the store and the schedule of this seed. The folder has both, in compose.yaml and faults.toml."""
+def play_random_run(folder: Path, seed: int, is_skewed: bool = False) -> Run:
+    """Play the store and the schedule of this seed. The folder has both, in compose.yaml and faults.toml.
+
+    With `is_skewed`, a line `skew` changes a clock for all that time, which these stores do not mind.
+    """
     rng = Random(seed)
     store = draw_store(rng)
     lines = draw_lines(rng, store)
     seconds = max(line["at"] + line["for"] for line in lines) + 1
+    if is_skewed:
+        lines.append({"name": "skew", "fault": "clock", "target": "one", "offset": "-30s", "at": 0, "for": round(seconds, 2)})
     return play(folder, store, lines, round(seconds, 2), "--healthy", "2", *rng.choice(LOADS), seed=seed)

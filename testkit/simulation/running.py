@@ -79,9 +79,10 @@ def assess(folder: Path, store: Store, *words: str, seed: int = 1) -> Run:
     return run(folder, store, "--nemesis", "assess", *words, seed=seed)
 
 
-def play(folder: Path, store: Store, lines: Sequence[Mapping[str, Any]], seconds: float, *words: str, seed: int = 1) -> Run:
-    """Play a schedule with these lines, in a fault phase of this length."""
+def play(folder: Path, store: Store, lines: Sequence[Mapping[str, Any]], seconds: float | None, *words: str, seed: int = 1) -> Run:
+    """Play a schedule with these lines, in a fault phase of this length or else until it is done."""
     folder.mkdir(parents=True, exist_ok=True)
     schedule = folder / "faults.toml"
     schedule.write_text(tomli_w.dumps({"line": lines}))
-    return run(folder, store, "--schedule", str(schedule), "--time-limit", str(seconds), *words, seed=seed)
+    limit = [] if seconds is None else ["--time-limit", str(seconds)]
+    return run(folder, store, "--schedule", str(schedule), *limit, *words, seed=seed)

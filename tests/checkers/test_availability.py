@@ -238,7 +238,7 @@ def test_arrays_give_the_same_verdict_as_objects(make):
         assert Availability().check(history, context) == expected
 
 
-def test_faults_share_a_row_if_they_overlap_or_share_an_outage():
+def test_faults_are_judged_together_if_they_overlap_or_share_an_outage():
     run = SimulatedRun().inject("kill", 3, 5, nodes=["n1"]).inject("pause", 4, 6, nodes=["n2"])
     run.inject("kill", 8, 9, nodes=["n3"]).inject("partition", 11, 12, **isolate("n1")).inject("kill", 20, 21, nodes=["n2"])
     _, rows = check(run.add_load(down(8, 13)))

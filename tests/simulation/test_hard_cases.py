@@ -37,7 +37,7 @@ def test_no_write_is_said_to_be_missing_before_it_was_acknowledged(two_isolation
 
 def test_a_primary_that_has_only_just_stepped_down_can_take_over_again(two_isolations):
     assert [term.node for term in two_isolations.truth.terms] == ["n1", "n2", "n1"]
-    assert [cost.new_primary for cost in two_isolations.results.availability] == ["n2", "n1"]
+    assert [cost.new_primary for cost in two_isolations.results.availability if cost.ops] == ["n2", "n1"]
 
 
 def test_another_shard_does_not_hide_a_short_outage(tmp_path):
@@ -73,6 +73,6 @@ def test_a_later_power_cut_does_not_make_syncing_the_fix_for_a_failover(tmp_path
 def test_the_precision_covers_a_shard_that_failed_before_all_did(tmp_path):
     lines = [{"fault": "partition", "target": "n1", "at": 1.4, "for": 1.5}, {"fault": "kill", "target": "all", "at": 2.2, "for": 4.9}]
     run = play(tmp_path, Store(shards=2, fails_over=False), lines, 8, "--healthy", "2")
-    (cost,) = run.results.availability
-    assert cost.writes.down_s + cost.writes.precision_s >= max(outage.to_s - outage.from_s for outage in run.truth.outages)
+    isolation, _ = run.results.availability
+    assert isolation.writes.down_s + isolation.writes.precision_s >= max(outage.to_s - outage.from_s for outage in run.truth.outages)
     assert list_mismatches(run) == []

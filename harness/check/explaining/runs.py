@@ -33,8 +33,12 @@ from splitbrain.harness.check.restarts.left_down import add_left_down
 from splitbrain.harness.check.restarts.stays_down import explain_reboots
 from splitbrain.harness.check.restarts.while_away import explain_restarts_meanwhile
 from splitbrain.harness.check.safeguards.doubtful_replies import describe_doubtful_replies
+from splitbrain.harness.check.timeline.scenes import count_in_rows
+from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.results import Results
+
+SIGHTINGS = "sightings"  # in `History.shared`: what the search for causes leaves for the table of fault costs
 
 
 def _read_own_plan(evidence: Evidence) -> Plan:
@@ -43,7 +47,17 @@ def _read_own_plan(evidence: Evidence) -> Plan:
 
 def _add_causes(evidence: Evidence, results: Results) -> None:
     case = evidence.case
-    annotate_causes(case.timeline, case.context.nodes, results, Path(case.path, "logs"))
+    logs = Path(case.path, "logs")
+    case.history.shared[SIGHTINGS] = annotate_causes(case.timeline, case.context.nodes, results, logs, evidence.verdicts.values())
+
+
+def _add_costs(evidence: Evidence, results: Results) -> None:
+    add_fault_costs(evidence.case, results)
+    sightings = evidence.case.history.shared.pop(SIGHTINGS, ())
+    if results.tested.get("scheduled") and results.availability:
+        has_losses = any(row.lost for row in results.availability)
+        counted = MEASURED_TYPES | ({"lost-write"} if has_losses else set())
+        count_in_rows((each for each in sightings if each.type not in counted), results.availability)
 
 
 def _add_facts(evidence: Evidence, results: Results) -> None:
@@ -89,7 +103,7 @@ EXPLANATIONS = [
     Explanation("the summary of the settings", lambda evidence, results: add_settings(results, evidence, _read_own_plan(evidence))),
     Explanation("the measurement of the rate", lambda evidence, results: add_load_rate(evidence.case, results)),
     Explanation("the summary of the events", _add_facts),
-    Explanation("the table of fault costs", lambda evidence, results: add_fault_costs(evidence.case, results)),
+    Explanation("the table of fault costs", _add_costs),
     Explanation(
         "the comparison with the database", lambda evidence, results: explain_application(evidence.case.history, evidence.events, results)
     ),

@@ -30,16 +30,18 @@ from splitbrain.harness.check.timeline.intervals import (
     describe_point,
     format_fault_phrase,
     get_affected_nodes,
+    get_line_name,
     get_struck_nodes,
     name_fault,
     select_active,
 )
 from splitbrain.harness.check.timeline.log_evidence import quote_line, select_relevant_lines
+from splitbrain.harness.check.timeline.scenes import Sighting, describe_scene, sight
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.verdicts.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
+from splitbrain.harness.core.verdicts.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Tally, Verdict, Wrote
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 from splitbrain.harness.store.results import Results
@@ -77,8 +79,10 @@ class Span(NamedTuple):
     first: int
 
 
-def annotate_causes(timeline: Timeline, nodes: Sequence[str], results: Results, logs: Path | None = None) -> None:
-    """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
+def annotate_causes(
+    timeline: Timeline, nodes: Sequence[str], results: Results, logs: Path | None = None, verdicts: Iterable[Verdict] = ()
+) -> list[Sighting]:
+    """Fill in the circumstances of anomalies and losses, and the results' `example`. Return the violations that can be dated."""
     history, events = timeline.history, timeline.log
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     misses = FirstMisses(history, results.expected in STRICT_MODELS)
@@ -98,8 +102,9 @@ def annotate_causes(timeline: Timeline, nodes: Sequence[str], results: Results, 
         if preceding := _find_preceding_faults(first, last, loss, run):
             loss.after = [run.names[fault.invoked] for fault in preceding]
             _quote_losing_node(loss, preceding[0].start, history.ops[last].time, run)
+    sightings = _list_sightings(results, verdicts, run) if results.valid is False else []
     if results.valid is False:
-        results.example = _find_earliest_violation(history, run, results)
+        results.example = _find_earliest_violation(history, run, results, sightings)
         _weigh_downtimes(results, nodes, run)
     for anomaly in results.anomalies:
         if _is_dated(anomaly, history):
@@ -111,6 +116,27 @@ def annotate_causes(timeline: Timeline, nodes: Sequence[str], results: Results, 
             anomaly.all_down = timeline.list_all_down(history.ops[whole.first].time, history.ops[span.wrong.index].time)
             candidates = _list_candidates(anomaly, span, results, run)
             anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, involved_nodes, candidates, run)
+            anomaly.scene = describe_scene(span.wrong, involved_nodes, timeline)
+            anomaly.scene.candidates = [names[fault.invoked] for fault in candidates]
+    return sightings
+
+
+def _list_sightings(results: Results, verdicts: Iterable[Verdict], run: RunRecord) -> list[Sighting]:
+    """Return all violations of the types whose checker has given their spans, and the examples of the other types."""
+    spans = {type_: of_type for verdict in verdicts for type_, of_type in verdict.spans.items() if type_ in results.broken}
+    sightings = [sight(type_, first, last, run.timeline) for type_, of_type in spans.items() for first, last in of_type]
+    for anomaly in _list_dated_violations(results, run.timeline.history):
+        if anomaly.type not in spans:
+            span = _find_span(anomaly, run.timeline.history, results, run)
+            sightings.append(Sighting(anomaly.type, span.first, span.wrong, _list_candidates(anomaly, span, results, run)))
+    return sightings
+
+
+def _list_dated_violations(results: Results, history: History) -> list[Anomaly]:
+    violations = [anomaly for anomaly in results.anomalies if not results.broken or anomaly.type in results.broken]
+    # A checker may give one witness for several items, which is then still one violation to examine.
+    distinct = {(anomaly.type, anomaly.message, *anomaly.ops): anomaly for anomaly in violations if not anomaly.allowed}
+    return [anomaly for anomaly in distinct.values() if _is_dated(anomaly, history)]
 
 
 def _list_candidates_of_loss(loss: Loss, run: RunRecord) -> list[FaultInterval]:
@@ -248,6 +274,9 @@ def _format_fault(fault: FaultInterval, timeline: Timeline, is_single_node: bool
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
     affected_primaries = timeline.list_hit_primaries(fault)
     text = format_fault_phrase(fault)
+    if (name := get_line_name(timeline.history.ops[fault.invoked].value)) and fault.kind != "command":  # a command's phrase has its name
+        start, _, times = text.rpartition("(")
+        text = f"{start}({name}, {times}"
     if not fault.in_place:
         return f"unverified {text}"
     if len(affected_primaries) != 1 or is_single_node:
@@ -331,24 +360,19 @@ def _quote_losing_node(loss: Loss, begin: int, end: int, run: RunRecord) -> None
         loss.happened.wrote = [own, *(line for line in loss.happened.wrote if line != own)][:MAX_SHOWN]
 
 
-def _find_earliest_violation(history: History, run: RunRecord, results: Results) -> Example | None:
-    """Return the reported violation that showed first, with its circumstances."""
-    violations = [anomaly for anomaly in results.anomalies if not results.broken or anomaly.type in results.broken]
-    violations = [anomaly for anomaly in violations if _is_dated(anomaly, history)]
+def _find_earliest_violation(history: History, run: RunRecord, results: Results, sightings: Sequence[Sighting]) -> Example | None:
+    """Return the reported violation that showed first, with its circumstances and those of all that are like it."""
+    violations = _list_dated_violations(results, history)
     # An outage is no moment at which the state went wrong, and the verdict puts it last.
     violations = [anomaly for anomaly in violations if anomaly.type not in AVAILABILITY_TYPES] or violations
     # The verdict leads with what clients saw, so that is what the cause must be about.
     violations = [anomaly for anomaly in violations if anomaly.ops] or violations
-    # A checker may give one witness for several items, which is then still one violation to examine.
-    distinct = {(anomaly.type, anomaly.message, *anomaly.ops): anomaly for anomaly in violations if not anomaly.allowed}
-    spans = [(_find_span(anomaly, history, results, run), anomaly) for anomaly in distinct.values()]
+    spans = [(_find_span(anomaly, history, results, run), anomaly) for anomaly in violations]
     if not spans:
         return None
-    # Count, for each kind of fault, the violations that arose during one. "" counts those without any fault.
-    count_by_kind: Counter[str] = Counter()
-    for span, _ in spans:
-        count_by_kind.update({fault.kind for fault in select_active(run.timeline.faults, span.first, span.wrong.index)} or {""})
-    first_fault = min((fault.first for fault in run.timeline.faults if not fault.skipped), default=len(history.ops))
+    reported = _tally([(span.first, span.wrong.index) for span, _ in spans], run.timeline)
+    types = {anomaly.type for anomaly in violations}
+    sighted = _tally([(each.first, each.wrong.index) for each in sightings if each.type in types], run.timeline)
     earliest, anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
     last_good, first_bad, first = earliest
     # Those that could act in the narrower span come first.
@@ -363,11 +387,21 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
         anomaly.kind,
         anomaly.key,
         happened,
-        dict(count_by_kind.most_common()),
-        len(spans),
-        sum(span.wrong.index < first_fault for span, _ in spans),
+        reported.during,
+        reported.of,
+        reported.before,
         sorted({each.fault.kind for each in run.timeline.suspects} - begun_kinds),
+        sighted if sighted.of > reported.of else None,
     )
+
+
+def _tally(spans: Sequence[tuple[int, int]], timeline: Timeline) -> Tally:
+    """Count the violations that arose between these positions by the faults that were active then."""
+    count_by_kind: Counter[str] = Counter()
+    for first, last in spans:
+        count_by_kind.update({fault.kind for fault in select_active(timeline.faults, first, last)} or {""})
+    first_fault = min((fault.first for fault in timeline.faults if not fault.skipped), default=len(timeline.history.ops))
+    return Tally(len(spans), sum(last < first_fault for _, last in spans), dict(count_by_kind.most_common()))
 
 
 def _find_last_write(anomaly: Anomaly, wrong: Op, history: History) -> int:

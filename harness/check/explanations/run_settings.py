@@ -9,9 +9,11 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.known.known_findings import summarize_settings
 from splitbrain.harness.check.remedies.fixes import list_standing_risks
 from splitbrain.harness.check.timeline.node_changes import count_nodes
+from splitbrain.harness.check.timeline.unplayed import list_unplayed_faults
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import Versions
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.events.load import Shards
 from splitbrain.harness.core.events.node_names import read_node_labels, read_services
 from splitbrain.harness.core.events.recovery import FinalWaitEnded
@@ -47,6 +49,10 @@ def add_settings(results: Results, evidence: Evidence, plan: Plan) -> None:
     if (subject := events.first(Subject)) and subject.says:
         results.tested["subject"] = subject.says
     add_copy_facts(results, plan, events)
+    if plan.schedule and not events.has(EpisodeBegan):
+        results.tested["scheduled"] = True
+        if unplayed := list_unplayed_faults(case.timeline, events):
+            results.tested["unplayed"] = unplayed
     if plan.via:
         results.tested["via"] = plan.via
     promise = events.last(Promised)  # an entry point may weaken the first one
@@ -61,7 +67,7 @@ def add_settings(results: Results, evidence: Evidence, plan: Plan) -> None:
         results.tested["consistency"] = chosen
     fault_phase_s = sum(phase.end - phase.start for phase in case.context.phases if phase.name == "fault") / 1e9
     is_cut_short = fault_phase_s < plan.time_limit - 1  # it was interrupted, or stopped at its first anomaly
-    if fault_phase_s > 0 and (is_cut_short or plan.is_measured_in_episodes):
+    if fault_phase_s > 0 and (is_cut_short or plan.is_measured_in_episodes or plan.may_end_with_schedule):
         results.tested["seconds"] = round(fault_phase_s, 1)
 
 

@@ -96,6 +96,9 @@ def add_fault_costs(case: Case, results: Results) -> None:
         results.tested["application"] = behind.application
     _add_counted_losses(results, case.history)
     add_accepting_limit(case, results)
+    if "rows" in facts:  # limits apply to whole groups of faults, so those are divided only now
+        results.availability = msgspec.convert(facts.pop("rows"), list[FaultCost])
+        _add_counted_losses(results, case.history)
     if doubled and results.availability:
         _add_doubled(results.availability, _list_completion_times(case, doubled[0]))
 

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from splitbrain.harness.check.timeline.intervals import FaultInterval
+
 
 class IdleFault(NamedTuple):
     """What was observed of a fault that was injected without an effect, and the conditions under which it has one.
@@ -45,3 +47,19 @@ _OTHER = IdleFault("no effect on the nodes was measured", "a configuration or wo
 def describe_idle_fault(kind: str) -> IdleFault:
     """Return the description of a kind of fault that was verified but not exercised."""
     return _IDLE_FAULTS.get(kind, _OTHER)
+
+
+def explain_untested(fault: FaultInterval) -> str:
+    """Say why one injection does not count as a test, or return ""."""
+    if fault.unverified or not fault.in_place:
+        return fault.unverified or fault.why or "it was never verified to be in effect"
+    return describe_idle_fault(fault.kind).observed if _was_idle(fault) else ""
+
+
+def has_done_nothing(fault: FaultInterval) -> bool:
+    """Return whether an injection was seen to cut no traffic. Other faults that test nothing may still stop or change their nodes."""
+    return _was_idle(fault) and _IDLE_FAULTS.get(fault.kind) is _NETWORK
+
+
+def _was_idle(fault: FaultInterval) -> bool:
+    return fault.in_place and not fault.exercised and not fault.unverified and fault.end is not None

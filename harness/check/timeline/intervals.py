@@ -158,6 +158,11 @@ def _name_kind(fault: FaultInterval) -> str:
     return f"command {name}" if fault.kind == "command" and name else to_noun(fault.kind)
 
 
+def get_line_name(value: Any) -> str:
+    """Return the name that the user's schedule has given to an injection, or "", given its invocation's value."""
+    return str(value.get("name") or "") if isinstance(value, dict) and not value.get("episode") else ""
+
+
 def _get_worded_kind(fault: FaultInterval) -> str:
     """Return the kind whose words fit the fault. A host whose containers are restarted by hand has not rebooted."""
     return "restart" if fault.kind == "host_restart" and fault.impact.is_staggered else fault.kind

@@ -29,6 +29,7 @@ from splitbrain.harness.experiments.attached_series import AttachedSeries
 from splitbrain.harness.experiments.batch import forward_signals
 from splitbrain.harness.experiments.copy_series import open_copy_series
 from splitbrain.harness.experiments.crash_names import name_crashes
+from splitbrain.harness.experiments.recorded_lines import drop_unused_names
 from splitbrain.harness.experiments.reductions import ShrinkCase, Variant, describe_case, list_case_faults, read_node_roles, simplify_line
 from splitbrain.harness.experiments.relative_cases import list_relative_cases
 from splitbrain.harness.experiments.series_admission import open_attached_series
@@ -77,7 +78,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     require_history(folder, "fault schedule to shrink")
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
     schedule = case.plan.schedule
-    case = case._replace(plan=replace(case.plan, schedule=""))  # each case brings its own
+    case = case._replace(plan=replace(case.plan, schedule="", round_limit=0.0))  # each case brings its own, and its time limit
     if options.set_up:  # it is stored without its passwords
         case = case._replace(plan=replace(case.plan, set_up=options.set_up))
         check_attach(case.plan)
@@ -245,7 +246,7 @@ def _read_lines(path: Path) -> list[dict[str, Any]]:
         raise UsageError(f"{path} cannot be read: {error}", way_out="name another run") from error
     if not isinstance(lines, list) or not all(isinstance(line, dict) and "fault" in line for line in lines):
         raise UsageError(f"{path} is not a recorded schedule", way_out="name another run")
-    return lines
+    return drop_unused_names(lines)
 
 
 def _choose_anomaly(folder: Path, requested: str) -> str:

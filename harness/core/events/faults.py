@@ -70,13 +70,14 @@ class ReachDeclared(Event, frozen=True, tag="reach"):
 class IdleLine(Event, frozen=True, tag="idle-line"):
     """A line of the schedule, counted from 1, never began: it missed its crash `point`, was always `skipped`, or was never due."""
 
-    optional = ("point", "skipped")
+    optional = ("point", "skipped", "name")
 
     line: int = 0
     fault: str = ""
     says: str = ""
     point: bool = False
     skipped: bool = False
+    name: str = ""
 
 
 class EpisodeBegan(Event, frozen=True, tag="episode"):

@@ -27,6 +27,7 @@ class ScheduleRequest(NamedTuple):
     chosen    the faults that Splitbrain chose for a run that was given none; `nemesis` and `schedule` do not make them the user's
     excluded  the faults that the user has ruled out
     round_limit_s  if not 0, episodes are played only once, and this replaces the time limit
+    finite_limit_s  if not 0, a user's schedule that has an end is played until then, and this replaces the time limit
     episode   {"name", "says", "line"} of one episode that replaces all faults of the default
     tried_places  place -> how often the earlier runs of a search have crashed a node there
     """
@@ -45,6 +46,7 @@ class ScheduleRequest(NamedTuple):
     round_limit_s: float = 0.0
     episode: Mapping[str, Any] = {}
     tried_places: Mapping[str, int] = {}
+    finite_limit_s: float = 0.0
 
 
 class ScheduleCluster(NamedTuple):

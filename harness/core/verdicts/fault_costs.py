@@ -7,6 +7,8 @@ import msgspec
 NO_FAULT, NO_FAULT_OCCASION = "no fault", "no fault had been injected"
 # The codes of reasons. The first is also a checker's fact.
 LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED = "loss-accepted", "loss-not-accepted", "loss-undecided"
+# The violations that a row's own figures show, so that they are not among its `violations`.
+MEASURED_TYPES = frozenset({"outage-too-long", "majority-outage", "latency-too-high", "not-recovered"})
 ACCEPTING_LIMIT = "accepting-max-loss"  # a fact of the availability checker: the --max-loss with which the run's losses would pass
 
 
@@ -52,7 +54,7 @@ class Latency(msgspec.Struct, omit_defaults=True):
 
 
 class FaultCost(msgspec.Struct, omit_defaults=True):
-    """What one fault, or a group of overlapping ones, cost.
+    """What one fault cost, or an episode, or several faults that share an outage.
 
     fault           what happened, such as `n2 isolated`
     occasion        the same as a clause: `n2, the primary, was isolated`
@@ -83,6 +85,10 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     max_loss_s      the accepted `loss_s`; `lost_too_much` if it was exceeded
     healing_s       when the last fault began to be lifted; nodes may serve again from then on
     part            in an assessment: the part to whose history its times and `ops` refer, unless that is the leading one
+    names           if the schedule has named one of its faults: the name of each, or else what it did
+    untested        why its only fault tested nothing, such as a partition that blocked no packet
+    violations      type -> how many arose under it; of some types, only those that were kept as examples
+    maybe_violations  how many that are counted in other rows it may have caused
     """
 
     fault: str
@@ -119,6 +125,10 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     lost_too_much: bool = False
     part: str = ""
     healing_s: float | None = None
+    names: list[str] = []
+    untested: str = ""
+    violations: dict[str, int] = {}
+    maybe_violations: int = 0
 
 
 class Burst(msgspec.Struct):

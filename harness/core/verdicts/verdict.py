@@ -193,6 +193,14 @@ class Loss(msgspec.Struct, omit_defaults=True):
         return self.between_s[1] if self.first_missed_s is None else self.first_missed_s
 
 
+class Tally(msgspec.Struct):
+    """`of` some violations, how many arose `before` the first fault, and `during` each kind of fault; "" counts those without one."""
+
+    of: int
+    before: int
+    during: dict[str, int]
+
+
 class Example(msgspec.Struct, omit_defaults=True):
     """The earliest of the reported violations: when it arose, and what happened then.
 
@@ -201,6 +209,7 @@ class Example(msgspec.Struct, omit_defaults=True):
     of         how many reported violations were examined
     before     how many of them arose before the first fault began (later, even a healed fault may have had effects)
     later_kinds  the kinds of fault that were first injected only after most of them
+    tally      the same counts with the violations that were not kept as examples, if their checker has dated those too
     """
 
     type: str
@@ -212,6 +221,7 @@ class Example(msgspec.Struct, omit_defaults=True):
     of: int = 0
     before: int = 0
     later_kinds: list[str] = []
+    tally: Tally | None = None
 
 
 class Known(msgspec.Struct):
@@ -342,6 +352,21 @@ class Sql(msgspec.Struct):
     statements: list[Statement]
 
 
+class Scene(msgspec.Struct, omit_defaults=True):
+    """On which nodes and when a violation showed.
+
+    during      the faults that were in effect then, with the names that the schedule gave them
+    after       if there were none: the one that had ended last
+    candidates  the faults that could act while it arose, the likeliest cause first
+    """
+
+    nodes: list[str]
+    at_s: float
+    during: list[str] = []
+    after: str = ""
+    candidates: list[str] = []
+
+
 class Anomaly(msgspec.Struct, omit_defaults=True):
     """One violation.
 
@@ -363,6 +388,7 @@ class Anomaly(msgspec.Struct, omit_defaults=True):
     failed     the invocation and completion of a failed operation that wrote the value, if no other one did
     sql        the SQL of its operations, if the run had varied SQL
     part       in an assessment: the part that has it with its `ops`, unless that is the leading one
+    scene      in a run: where and when it showed
     """
 
     type: str
@@ -380,6 +406,7 @@ class Anomaly(msgspec.Struct, omit_defaults=True):
     allowed: bool = False
     sql: Sql | None = None
     part: str = ""
+    scene: Scene | None = None
 
 
 class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -437,6 +464,7 @@ class Verdict(msgspec.Struct, omit_defaults=True):
     broken      the types in `counts` that violate the promised model; empty means all of them
     at_end      the state of acknowledged data at the end
     reasons     `reason` as records; give either one
+    spans       for the types of which `anomalies` may have only examples: the first and the last op of every one
     """
 
     valid: Valid
@@ -449,6 +477,7 @@ class Verdict(msgspec.Struct, omit_defaults=True):
     broken: list[str] = []
     at_end: list[AtEnd] = []
     reasons: list[Reason] = []
+    spans: dict[str, list[tuple[int, int]]] = {}
 
     def __post_init__(self) -> None:
         if self.reasons and not self.reason:

@@ -217,7 +217,7 @@ class SearchLoop:
         schedule, series = self.search.folder / f"schedule-{number}.toml", self.search.series
         if generated is not None:
             schedule.write_text(generated.format_toml(self.search.named))
-            plan = msgspec.structs.replace(plan, schedule=str(schedule), nemesis=[])
+            plan = msgspec.structs.replace(plan, schedule=str(schedule), nemesis=[], round_limit=0.0)
         try:
             if series is None:
                 return run_in_subprocess(plan, html=False, confirmed=self.search.confirmed)

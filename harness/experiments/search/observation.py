@@ -7,6 +7,7 @@ from pathlib import Path
 from splitbrain.harness.core.decisions.overload import measure_overload_s
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded, FaultsRequested, Places
+from splitbrain.harness.experiments.recorded_lines import drop_unused_names
 from splitbrain.harness.experiments.reductions import read_node_roles
 from splitbrain.harness.experiments.search.behaviour import extract_timed_features, read_log_lines
 from splitbrain.harness.experiments.search.chains import observe_chains
@@ -27,7 +28,7 @@ def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Mov
     events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
     feature_times = extract_timed_features(folder, history, events)
     row.features, row.nodes = sorted(feature_times), read_node_roles(events)
-    row.lines = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []
+    row.lines = drop_unused_names(load_toml(folder / "schedule.toml").get("line", [])) if (folder / "schedule.toml").is_file() else []
     row.unexercised = list_unexercised_assertions(folder)
     row.serving = list((events.first(Nodes) or Nodes([])).serving)
     row.overloaded_s = round(measure_overload_s(events), 1)

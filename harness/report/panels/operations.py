@@ -12,4 +12,5 @@ def panel(run: RunData) -> Iterable[Panel]:
     facts = run.results.checkers.get("stats", {}).get("facts") or {}
     if by_f := facts.get("by_f"):
         counts_text = "; ".join(f"{f} {counts['ok']} ok, {counts['fail']} fail, {counts['info']} info" for f, counts in by_f.items())
-        yield Panel("Operations", [f"{facts['ops']} ops: {counts_text}"])
+        refused = f"; of the failures, {facts['refused']} are refusals by followers" if "refused" in facts else ""
+        yield Panel("Operations", [f"{facts['ops']} ops: {counts_text}{refused}"])

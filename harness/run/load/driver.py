@@ -156,6 +156,13 @@ class LoadDriver:
         if driver.is_single_round:
             wait_for_faults = sleep_until(self._episodes.is_finished)
             schedule = EndWhen(self._episodes.is_finished, schedule)
+        elif driver.ends_when_done:
+            end = driver.make_end(start_ns, end_ns, self._inputs.workload.requires())
+
+            def is_done() -> bool:
+                return bool(end.is_reached(self._events.now()))
+
+            wait_for_faults, schedule = sleep_until(is_done), EndWhen(end.was_reached, end.follow())
         settle_under_load = gen.sleep(0.0) if self._is_fixed_load else parts.settling.prolong_load
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
         script = [wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, settle_under_load, *self._outlast_loss(), settled]

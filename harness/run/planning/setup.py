@@ -203,6 +203,7 @@ class Setup(NamedTuple):
             excluded=plan.excluded_faults,
             tried_places=plan.tried_places,
             round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not has_fixed_load(self.target) else 0.0,
+            finite_limit_s=plan.round_limit if plan.may_end_with_schedule and not has_fixed_load(self.target) else 0.0,
         )
         if plan.failure and plan.has_only_default_faults:
             design = self.design_failure()

@@ -6,6 +6,7 @@ Each setting has one function, so the order in which they are computed does not 
 from __future__ import annotations
 
 import math
+import os
 from copy import deepcopy
 from typing import Any
 
@@ -146,7 +147,8 @@ def _choose_time_limit(request: Request, system: SystemReport | None) -> float:
 def _choose_round_limit(request: Request, nemesis: list[str]) -> float:
     if request.is_series:  # its runs are measured in seconds
         return 0.0
-    if not msgspec.structs.replace(request.plan, nemesis=nemesis).has_only_default_faults:
+    has_own_schedule = os.path.isfile(request.plan.schedule) and "folder" not in request.explicit  # a replay takes as long as its run
+    if not has_own_schedule and not msgspec.structs.replace(request.plan, nemesis=nemesis).has_only_default_faults:
         return 0.0
     return defaults.ROUND_LIMIT if request.leaves_open("time_limit") else request.plan.round_limit
 

@@ -95,7 +95,7 @@ def format_run_command(plan: Plan, system: SystemReport, other_options: Sequence
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = suggest_plan(plan, system)
     parts = ["splitbrain", "run", system.target, *_list_plan_options(completed), *_list_target_options(completed, [system])]
-    if not completed.is_measured_in_episodes:
+    if not completed.is_measured_in_episodes and not completed.may_end_with_schedule:
         parts += ["--time-limit", f"{completed.time_limit:g}"]
     return shlex.join([*parts, *other_options])
 

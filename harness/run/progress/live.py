@@ -253,6 +253,8 @@ class LiveView:
         from rich.progress_bar import ProgressBar
 
         done, total = (self.now - self.phase_since) / 1e9, {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
+        if self.phase == "fault" and self.plan.may_end_with_schedule:
+            total = None
         if self.episode is not None:
             total = (self.episode.time - self.phase_since) / 1e9 + (self.episode.left_s or 0)
         if self.progress is not None:

@@ -95,6 +95,7 @@ def test_histories_are_checked_from_python():
     assert not lost.valid and not lost.unknown and "acknowledged add" in str(lost) and lost.results.broken == ["lost-write"]
     nothing = sb.check(make_set_history())
     assert nothing.unknown and not nothing.valid and sb.check(make_set_history(), allow_unknown=True).valid
+    assert not nothing.invalid and sb.check("examples/write-skew.edn").invalid
     assert repr(nothing).startswith("<UNKNOWN: ") and nothing.results.reason[:20] in repr(nothing)
     with pytest.raises(sb.UsageError, match="the history"):
         sb.check([{"process": 0, "type": "invoke", "f": "acquire"}, {"process": 0, "type": "ok", "f": "acquire"}])

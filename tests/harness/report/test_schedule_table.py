@@ -1,0 +1,141 @@
+"""The verdict of a schedule: a row for each fault under its name, and an anomaly with its nodes, its time and its fault."""
+
+import re
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.report.schedule_table import list_schedule_rows
+from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
+
+
+def near(seconds):
+    return pytest.approx(seconds, abs=0.25)
+
+
+def check(folder, run, *outages, lost=(0, 0), **plan):
+    def behave(at, *_):
+        return REFUSE if any(start <= at < end for start, end in outages) else LOSE if lost[0] <= at < lost[1] else None
+
+    return sb.check(run.add_load(behave, rate=25).store(folder / "run", schedule="faults.toml", **plan))
+
+
+def list_outages(verdict):
+    return {" + ".join(row.names): row.writes.down_s for row in verdict.results.availability if row.ops}
+
+
+def list_cells(verdict, column):
+    position = ("outage", "lost writes", "anomalies", "recovered", "verdict").index(column)
+    return {re.split(":| at ", row.says)[0]: row.cells[position] if row.cells else row.why for row in list_schedule_rows(verdict.results)}
+
+
+def under_a_long_skew():
+    run = SimulatedRun().inject("clock", 3, 27, nodes=["n1"], name="skew")
+    return run.inject("partition", 5, 12, name="cut", **isolate("n1")).inject("kill", 18, 20, nodes=["n2"], name="crash")
+
+
+@pytest.mark.parametrize(
+    ("outages", "expected"),
+    [
+        ([(5, 9), (18, 21)], {"skew": 0, "cut": near(4), "crash": near(3)}),
+        ([(7, 9), (20.5, 22)], {"skew": 0, "cut": near(2), "crash": near(1.5)}),  # each begins late
+        ([(3, 4), (5, 9)], {"skew": near(1), "cut": near(4), "crash": 0}),
+        ([(15, 17)], {"skew": near(2), "cut": 0, "crash": 0}),  # nothing else was in effect
+        ([(5, 19)], {"skew": 0, "cut + crash": near(14)}),
+        ([(3, 9)], {"skew + cut": near(6), "crash": 0}),
+    ],
+)
+def test_faults_share_a_row_only_if_they_share_an_outage(tmp_path, outages, expected):
+    assert list_outages(check(tmp_path, under_a_long_skew(), *outages)) == expected
+
+
+def test_faults_that_begin_together_share_their_outage(tmp_path):
+    run = SimulatedRun().inject("clock", 5, 20, nodes=["n1"], name="skew").inject("kill", 5.05, 9, nodes=["n2"], name="crash")
+    assert list_outages(check(tmp_path, run, (5.05, 8))) == {"skew + crash": near(3)}
+
+
+def test_only_the_row_that_broke_a_limit_is_invalid(tmp_path):
+    verdict = check(tmp_path, under_a_long_skew(), (5, 11), (18, 20), max_outage="4s")
+    cells = list_cells(verdict, "verdict")
+    assert verdict.invalid and [name for name, cell in cells.items() if cell == "invalid"] == ["cut"]
+
+
+def test_a_loss_that_two_faults_may_have_caused_clears_neither(tmp_path):
+    verdict = check(tmp_path, under_a_long_skew(), lost=(6, 8))
+    lost = verdict.results.at_end[0].on_no_node
+    losses, verdicts = list_cells(verdict, "lost writes"), list_cells(verdict, "verdict")
+    assert (losses["cut"].split()[:2], losses["skew"]) == (["likely", str(lost)], f"up to {lost}")
+    assert (verdicts["cut"], verdicts["skew"]) == ("invalid", "unknown")
+
+
+def test_a_partition_that_cut_nothing_is_not_shown_as_survived(tmp_path):
+    run = SimulatedRun().inject("partition", 5, 8, name="cut", **isolate("n1"))
+    run.inject("partition", 15, 21, name="bridge", pairs=[["n2", "n3"], ["n3", "n2"]])
+    run.ops[-1].value["evidence"]["exercised"] = False
+    verdict = check(tmp_path, run.inject("clock", 15, 20, nodes=["n1"], name="strobe"), (5, 7), (15, 17))
+    assert list_outages(verdict) == {"cut": near(2), "bridge": 0, "strobe": near(2)}
+    assert list_cells(verdict, "verdict")["bridge"].startswith("not tested: no traffic")
+    assert re.search(r"\n  not tested .*bridge at 15\.0 s", str(verdict))
+    assert "degraded" not in str(verdict), "the failed requests are those of another row's outage"
+
+
+def test_a_line_that_never_began_has_a_row(tmp_path):
+    run = SimulatedRun().inject("kill", 5, 8, nodes=["n1"], name="crash")
+    run.emit(30, "idle-line", line=2, fault="pause", name="freeze", says="line 2 (pause, freeze) waited in vain")
+    verdict = check(tmp_path, run)
+    assert list_cells(verdict, "verdict")["freeze"].startswith("not tested")
+    assert str(verdict).count("waited in vain") == 1
+
+
+def test_a_node_that_another_fault_keeps_away_does_not_delay_a_recovery(tmp_path):
+    run = SimulatedRun().inject("pause", 3, 25, nodes=["n3"], name="freeze", rejoins={"n3": 26})
+    run.inject("partition", 5, 8, name="cut", rejoins={"n1": 10, "n3": 26}, **isolate("n1"))
+    assert list_cells(check(tmp_path, run), "recovered") == {"freeze": "1 s", "cut": "2 s"}
+
+
+def test_a_long_schedule_fits_the_screen_with_its_worst_row(tmp_path):
+    run = SimulatedRun(seconds=70)
+    for number in range(60):
+        run.inject("pause", 3 + number, 3.3 + number, nodes=[NODES[number % 3]], name=f"pause{number}")
+    text = str(check(tmp_path, run, (60, 60.8), max_outage="300ms"))
+    assert 35 < len(text.splitlines()) <= 50
+    assert "pause57" in text and "more failures" in text
+
+
+def test_all_stale_transactions_are_counted_under_their_faults(tmp_path):
+    run = under_a_long_skew()
+    times = [1.0, 1.5, *(6 + number / 4 for number in range(12))]  # more than are kept as examples
+    for key, at in enumerate(times):
+        run.add_call(at, at + 0.01, 3 * key, "txn", [["append", key, 1]], "n2")
+        run.add_call(at + 0.11, at + 0.12, 3 * key + 1, "txn", [["r", key, None]], "n1", result=[["r", key, []]])
+        run.add_call(at + 0.15, at + 0.16, 3 * key + 2, "txn", [["r", key, None]], "n2", result=[["r", key, [1]]])
+    folder = run.store_as("list-append", tmp_path / "run", schedule="faults.toml", consistency="strict-serializable")
+    verdict = sb.check(folder)
+    counts = {"".join(row.names): sum(row.violations.values()) for row in verdict.results.availability}
+    assert counts == {"": 2, "skew": 0, "cut": 12, "crash": 0}
+    text = " ".join(str(verdict).split())
+    assert "2 of the 14 violations happened before the first fault" in text
+    assert "a stale read on n1 missed a write that n2 had acknowledged 100 ms earlier" in text
+    assert re.search(r"T\d \(process \d+ on n1, request #\d+ at \d\.\d+ s", text)
+    assert "happened at 1.1 s, before any fault" in text
+
+
+def test_the_cause_is_that_of_the_example_shown(tmp_path):
+    run = under_a_long_skew()
+    run.add_call(1, 1.01, 0, "txn", [["append", 0, 1]], "n2")  # a stale read, which is the earlier and lesser violation
+    run.add_call(1.1, 1.11, 1, "txn", [["r", 0, None]], "n1", result=[["r", 0, []]])
+    run.add_call(1.2, 1.21, 2, "txn", [["r", 0, None]], "n2", result=[["r", 0, [1]]])
+    run.add_call(6, 6.01, 3, "txn", [["append", 1, 1]], "n1")
+    run.add_call(6.1, 6.11, 4, "txn", [["r", 1, None]], "n3", result=[["r", 1, [1, 1]]])
+    verdict = sb.check(run.store_as("list-append", tmp_path / "run", schedule="faults.toml", consistency="strict-serializable"))
+    text = " ".join(str(verdict).split())
+    assert re.search(r"happened on .*n3 at 6\.1 s, during cut \(n1 isolated\) and skew", text)
+    assert re.search(r"when the example went wrong \(by 6\.1 s\): partition [^;]* \(cut, ", text)
+    assert "1 of the 2 violations happened before the first fault" in text
+
+
+def test_the_refusals_of_followers_are_counted_apart(tmp_path):
+    run = SimulatedRun().inject("kill", 5, 8, nodes=["n1"])
+    for number, error in enumerate(["NotLeader: n1 leads"] * 7 + ["Definite: busy"] * 2):
+        run.add_call(1, 1.1, 500 + number, "add", 9000 + number, "n2", "fail", error)
+    assert "succeeded, 7 refused by followers)" in str(check(tmp_path, run))
