@@ -68,9 +68,7 @@ def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
     if "rate" not in explicit:
         plan.rate = cls.rate
     plan.target_options = _list_lasting_defaults(cls) | plan.target_options
-    target = make_target(plan)  # a missing variable is reported before any container is inspected
-    if isinstance(target, FileTarget) and not plan.set_up:  # that command may build the program
-        target.check_program()
+    make_target(plan)  # a missing variable is reported before any container is inspected
 
 
 def _list_lasting_defaults(cls: type[FileTarget]) -> dict[str, Any]:

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os.path
-import shlex
-import shutil
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar
@@ -50,13 +47,6 @@ class SystemWithProgram(DescribedSystem):
         fill = partial(fill_text, lookup=partial(look_up, self._runner.options))
         variables = tuple((name, fill(text)) for name, text in client.env.items())
         return client.locate(folder), Launch(tuple(map(fill, arguments)), str(folder), variables)
-
-    def check_program(self) -> None:
-        if shutil.which(self._program) is not None:
-            return
-        if os.path.isfile(self._program):
-            raise self.file.make_error(f"the client {self._program} is not executable", f"chmod +x {shlex.quote(self._program)}")
-        raise self.file.make_error(f"the client {self._program} does not exist", "write or build it, or correct `client`")
 
     def get_program(self) -> str:
         return self._program

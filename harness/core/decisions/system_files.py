@@ -38,9 +38,6 @@ class FileTarget(Target):
     has_program: ClassVar[bool] = False
     is_on_copy = False
 
-    def check_program(self) -> None:
-        """Raise UsageError if its client program is missing. Do not start that: before a copy exists, it could reach the original."""
-
     def get_program(self) -> str:
         """Return the path or name of its client program, or ""."""
         return ""

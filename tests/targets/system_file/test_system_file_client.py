@@ -17,6 +17,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.system_file.file import read_system_file
+from tests.harness.runs import wait_until_false
 from tests.targets.programs import find_processes, write_program
 from tests.targets.system_files import RUN, load_target, open_store, write_file
 
@@ -156,8 +157,6 @@ def test_a_mistake_is_found_without_starting_the_program(tmp_path, changed, prob
 @pytest.mark.parametrize(
     ("changed", "settings", "problem"),
     [
-        ({"client": '"./missing"'}, (), "does not exist"),
-        ({"client": '"./db.toml"'}, (), "not executable"),
         ({"env.MODE": '"{env.NOT_SET_HERE}"'}, (), "NOT_SET_HERE"),
         ({}, ("reads=any",), "not a valid value"),
         ({}, ("args='",), "quote"),
@@ -194,7 +193,7 @@ async def test_either_the_program_or_the_file_names_the_primary(tmp_path, step, 
     async with open_store() as nodes:
         assert (await target.survey(nodes.site)).roles == {primary: "primary"}
     assert target.explain_no_primary() is None
-    assert not [*find_processes(str(tmp_path / "client"))]
+    assert wait_until_false(lambda: any(find_processes(str(tmp_path / "client"))), 5)  # a killed watchdog takes a moment
 
 
 async def test_the_files_set_up_runs_and_then_the_programs_on_the_node_that_takes_it(tmp_path):
