@@ -65,11 +65,11 @@ class Availability:
         latencies = LatencyCosts(run, list(services.values()), parse_limit("max_latency", context.max_latency, run.failover_s), findings)
         default_loss_s = parse_limit("max_loss", context.max_loss, run.failover_s)
 
-        def make_row(row: Group, group: Group, whole: FaultCost) -> FaultCost:
+        def make_row(row: Group, whole: FaultCost) -> FaultCost:
             """Return the cost of one row of a group that has been judged as a whole."""
             cost = make_cost(run, services, probes, row)
             limits.enter_row(row, cost)
-            latencies.enter_row(row, cost, group, whole)
+            latencies.enter_row(row, cost, whole)
             enter_majority(majority, row, cost)
             cost.max_loss_s = whole.max_loss_s
             return cost
@@ -89,7 +89,7 @@ class Availability:
             if group.faults or is_notable:
                 costs.append(cost)
                 parts = divide_group(run, group)
-                rows += drop_repeated_failovers(parts, [make_row(part, group, cost) for part in parts]) if len(parts) > 1 else [cost]
+                rows += drop_repeated_failovers(parts, [make_row(part, cost) for part in parts]) if len(parts) > 1 else [cost]
         resolution_s = to_seconds(max(service.resolution for service in services.values()))
         divided = {"rows": msgspec.to_builtins(rows)} if len(rows) > len(costs) else {}
         return findings.make_verdict({"costs": msgspec.to_builtins(costs), "resolution_s": resolution_s, **divided})

@@ -214,7 +214,8 @@ def _find_first_probe(probes: Probes, outage: Outage, seen_at: int) -> int | Non
 
 def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen_at: int) -> int | None:
     """Return when a node that a poll first showed as primary at `seen_at` served its first write, or None if it never did."""
-    outages = [each for each in group.outages if each.kind == writes.kind and each.gap.start <= seen_at <= each.gap.end + MAX_POLL_DELAY_NS]
+    outages = [each for each in (*group.outages, *group.others) if each.kind == writes.kind]
+    outages = [each for each in outages if each.gap.start <= seen_at <= each.gap.end + MAX_POLL_DELAY_NS]
     outages = [each for each in outages if not _may_predate_takeover(run, each, node, seen_at)]
     if outages:
         outage = max(outages, key=lambda outage: outage.length)

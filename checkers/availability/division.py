@@ -4,7 +4,7 @@ Limits are judged on whole groups (groups.py), since any fault in effect may exc
 belongs to the faults that were injected during it, since they may have prolonged it, and to the first of these that there are:
 
 1. the faults that were injected as it began
-2. the faults that were lifted as it began
+2. the faults that were lifted as it began, with those that still kept a node away
 3. of the faults that were in effect or had just ended: those that took away the primary, or else another node, or else all
 4. the fault that was lifted last
 
@@ -40,9 +40,11 @@ def divide_group(run: Run, group: Group) -> list[Group]:
     for row, fault in zip(row_of, group.faults, strict=True):
         rows[row].faults.append(fault)
     for positions, outage in zip(owners, group.outages, strict=True):
-        rows[row_of[positions[0]]].outages.append(outage)
+        for row, each in rows.items():
+            (each.outages if row == row_of[positions[0]] else each.others).append(outage)
+    harmful = {fault.invoked for each in rows.values() if each.outages for fault in each.faults}
     for each in rows.values():
-        each.window = _find_window(run, each, group)
+        each.window = _find_window(run, each, group, harmful)
     return list(rows.values())
 
 
@@ -64,6 +66,8 @@ def _find_owners(run: Run, faults: Sequence[FaultInterval], outage: Measured) ->
     acting = [fault for fault in earlier if _find_recovery_end(run, fault) >= last_served]
     ranks = [_rank(run, fault, outage.gap.start) for fault in acting]
     likeliest = [fault for fault, rank in zip(acting, ranks, strict=True) if rank == max(ranks)]
+    if lifted:  # a heal may only have uncovered what another fault had done
+        lifted += [fault for fault, rank in zip(acting, ranks, strict=True) if rank]
     causes = injected or lifted or likeliest or sorted(earlier, key=get_end)[-1:]
     if not causes:  # it began before all faults that did something
         causes = [fault for fault in faults if fault.start <= onset][-1:] or [faults[0]]
@@ -89,10 +93,10 @@ def _rank(run: Run, fault: FaultInterval, time: int) -> int:
     return 1 if get_struck_nodes(fault.value).isdisjoint(run.list_primaries(time)) else 2
 
 
-def _find_window(run: Run, row: Group, group: Group) -> Span:
-    """Return the time until another row's fault is injected. One that is less likely to cause a failover does not end it early."""
+def _find_window(run: Run, row: Group, group: Group, harmful: set[int]) -> Span:
+    """Return the time until another row's fault is injected. A lesser one does not end it early, unless it is among the `harmful`."""
     rank = max(_rank(run, fault, fault.start) for fault in row.faults)
     lifted = max(map(get_end, row.faults))
     later = (fault for fault in group.faults if fault.start > row.faults[-1].start)
-    ends = (fault.start for fault in later if fault.start >= lifted or _rank(run, fault, fault.start) >= rank)
+    ends = (fault.start for fault in later if fault.start >= lifted or fault.invoked in harmful or _rank(run, fault, fault.start) >= rank)
     return Span(row.faults[0].start, next(ends, group.window.end))

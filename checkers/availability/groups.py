@@ -18,11 +18,15 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, list_turn
 
 @dataclass
 class Group:
-    """Faults in order of injection, with their window and its outages. The time before the first fault is a group without faults."""
+    """Faults in order of injection, with their window and its outages. The time before the first fault is a group without faults.
+
+    In a row into which a group was divided, `others` are the outages of the other rows.
+    """
 
     faults: list[FaultInterval]
     window: Span
     outages: list[Measured] = field(default_factory=list)
+    others: list[Measured] = field(default_factory=list)
 
 
 def get_end(fault: FaultInterval) -> int:

@@ -50,17 +50,16 @@ class LatencyCosts:
             for limit_s in sorted({limit_s for limit_s in limits if limit_s is not None and limit_s < cost.max_latency_s}):
                 self._apply_lower_limit(group, cost, limits, limit_s)
 
-    def enter_row(self, row: Group, cost: FaultCost, group: Group, whole: FaultCost) -> None:
+    def enter_row(self, row: Group, cost: FaultCost, whole: FaultCost) -> None:
         """Complete one row of a group whose cost, `whole`, has been judged. The row breaks a limit only if the group did."""
-        of_others = [outage.gap for outage in group.outages if not any(outage is own for own in row.outages)]
+        of_others = [outage.gap for outage in row.others]
         self._enter(cost, [self._arrivals.measure(span, of_others) for span in self._list_spans(row)])
         cost.max_latency_s = whole.max_latency_s
         if cost.latency is None or cost.max_latency_s is None:
             return
         slowest_s = cost.latency.p99_s
         if _has_limited_outages(row, cost):
-            gaps = [outage.gap for outage in group.outages]
-            slowest = _find_slowest([self._arrivals.measure(span, gaps) for span in self._list_spans(row)])
+            slowest = _find_slowest(self._measure_while_up(row))
             cost.latency.up_p99_s = _to_seconds(slowest.p99) if slowest else None
             slowest_s = cost.latency.up_p99_s or 0.0
         cost.too_slow = whole.too_slow and slowest_s > cost.max_latency_s
@@ -92,7 +91,7 @@ class LatencyCosts:
         return [Span(window.start, min(end, window.end)), window]
 
     def _measure_while_up(self, group: Group) -> list[Experience | None]:
-        gaps = [outage.gap for outage in group.outages]
+        gaps = [outage.gap for outage in (*group.outages, *group.others)]
         return [self._arrivals.measure(span, gaps) for span in self._list_spans(group)]
 
     def _would_outage_limit_help(self, group: Group, cost: FaultCost, limit_s: float) -> bool:
