@@ -186,8 +186,10 @@ def upgrade_results(results: Results, events: Events, folder: Path) -> Results:
     results = msgspec.structs.replace(results)
     with isolate_failure("the summary of the events", results.path):
         if events:
+            stored_warnings = results.warnings  # the events do not yield those that need the history
             results.services = read_services(events)
             add_run_facts(results, events, folder)
+            results.warnings = list(dict.fromkeys([*results.warnings, *stored_warnings]))
     if not results.incomplete:  # they stored these only among the notes
         results.incomplete = [note for note in results.notes if note.startswith(INCOMPLETE_PREFIX)]
     if ".py" in str(results.tested.get("target")) and (target := read_header_field(folder, "target")):  # they stored the file's name

@@ -137,6 +137,13 @@ def test_known_behavior_says_what_matched_and_what_its_command_runs(tmp_path):
         assert [line[2:16].strip() for line in lines[-2:]] == labels
 
 
+@pytest.mark.parametrize("in_full", [False, True])
+def test_a_warning_that_the_events_do_not_yield_is_shown(tmp_path, in_full):
+    (tmp_path / "events.jsonl").write_text('{"time": 0, "event": "phase", "phase": "healthy"}\n')
+    results = Results(1, str(tmp_path), True, warnings=["n2 stayed behind"])
+    assert format_run_verdict(tmp_path, results, in_full).count("n2 stayed behind") == 1
+
+
 @pytest.mark.parametrize(
     ("tested", "source"),
     [
