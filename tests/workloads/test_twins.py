@@ -49,6 +49,8 @@ def test_no_prefix_of_a_correct_history_is_invalid(name):
 def test_missing_elements_in_a_prefix_are_not_reported_as_lost():
     """A replica that lags breaks no causal consistency; only final reads can tell that something is lost."""
     workload, options, twin, _ = TWINS["set"]
-    verdicts = list(check_prefixes(workload, twin, seed=1, broken=True, consistency="causal", **options))
+    verdicts = []
+    for seed in range(1, 9):  # few prefixes end with a read that has caught up
+        verdicts += check_prefixes(workload, twin, seed=seed, broken=True, consistency="causal", **options)
     assert not [verdict for verdict in verdicts if verdict.valid is False]
     assert any("stale-read" in verdict.reason for verdict in verdicts)
