@@ -69,7 +69,10 @@ def test_the_demo_finds_the_bug_and_passes_the_fix_under_partitions_and_clock_sk
     done = ubuntu.splitbrain("demo", "--quiet", "--store", "demo")
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.findall(r"^(?:IN)?VALID", done.stdout, re.MULTILINE) == ["INVALID", "VALID"]
-    assert re.search(r"faults .*clock ×\d+", done.stdout) and "not tested" not in done.stdout
+    assert re.search(r"faults .*clock ×\d+", done.stdout)
+    stored = [json.loads(path.read_text()) for path in ubuntu.home.glob("demo/*quorum_store*/results.json")]
+    (coverage,) = [results["coverage"] for results in stored if results["valid"] is True]
+    assert all(facts["possible"] and facts["exercised"] for facts in coverage["faults"].values()) and not coverage.get("out_of_reach")
     events = [event for path in ubuntu.home.glob("demo/*quorum_store*/events.jsonl") for event in read_events(path).for_users()]
     assert [event["mode"] for event in events if event["event"] == "cluster"] == ["relay", "relay"]
 

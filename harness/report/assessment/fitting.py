@@ -17,7 +17,7 @@ from splitbrain.harness.report.brief import count_rows
 from splitbrain.harness.report.outline import NUMBERED_LABELS
 from splitbrain.harness.report.summary import LABEL_COLUMNS, wrap_paragraph
 
-HIDDEN_LABEL = "not shown"
+HIDDEN_LABEL, WARNING_LABEL = "not shown", "warning"
 Text = Sequence[tuple[str, str]]  # (label, text) pairs, escaped
 
 
@@ -85,7 +85,9 @@ class Screen:
             if is_numbered and follows_finding:
                 yield ""
             follows_finding, is_in_finding = is_in_finding and not is_numbered, is_in_finding or is_numbered
-            yield from wrap_paragraph(label, "\n".join(text for _, text in alike), self.width)
+            texts = [text for _, text in alike]
+            for text in texts if label == WARNING_LABEL else ["\n".join(texts)]:  # a path in one warning would keep all from wrapping
+                yield from wrap_paragraph(label, text, self.width)
 
     def _count_hidden(self) -> Text:
         counted = [slot for slot in self._slots if slot.noun]

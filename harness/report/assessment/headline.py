@@ -84,7 +84,7 @@ def _describe_service_outcome(results: Results, service: AssessedService) -> str
         outcome += f", {'but' if is_contrast else 'and'} {', and '.join(costs)}"
     parts = [results.parts[row.part] for row in list_played(results) if row.service == service.name]
     if clients := describe_assumptions(setting for part in parts for setting in part.tested.get("assumes", ())):
-        outcome += f", assuming {clients}"
+        outcome += f", {'with' if results.valid is False else 'assuming'} {clients}"
     return f"{describe_service(service)} {outcome}"
 
 

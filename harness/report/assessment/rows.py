@@ -29,7 +29,7 @@ from splitbrain.harness.store.results import Results
 HEADING = ("failure", "outage", "lost writes", "anomalies", "recovered", "verdict")
 UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
 NOT_TESTED = GAP_LABEL
-NO_ANOMALY, READS_UNTESTED = "none", NOT_TESTED
+NO_ANOMALY, READS_UNTESTED = "none", f"reads {NOT_TESTED}"
 BY_HAND, NOT_TIMED = "by hand", "not timed"
 REPLICAS_DIFFER, STALE_READ = "replicas-differ", "stale-read"
 NAMED_ANOMALIES = {CRASH: "a crash", REPLICAS_DIFFER: "replicas differ"}  # the findings that no figure of the table shows

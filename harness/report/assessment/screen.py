@@ -16,7 +16,7 @@ from splitbrain.harness.report import summary
 from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.brief_findings import Depth, tell_briefly
 from splitbrain.harness.report.assessment.findings import ToldFinding, tell_findings
-from splitbrain.harness.report.assessment.fitting import Screen, Slot, Text
+from splitbrain.harness.report.assessment.fitting import WARNING_LABEL, Screen, Slot, Text
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
 from splitbrain.harness.report.assessment.rows import NOT_TESTED, get_assessed
@@ -31,7 +31,6 @@ TOP, TABLE, FINDINGS, REMARKS = range(4)  # the sections
 MIN_ROWS = 4  # of the table
 MAX_HEADLINE_LINES, MAX_REMARK_LINES, MAX_GAP_LINES = 4, 4, 8
 LEGEND = "outage: how long no write succeeded; recovered: the time from the failure's end"
-WARNING_LABEL = "warning"
 # The labels of remarks, by importance.
 URGENT = ("left broken", "your data", "left behind", "cut short")
 FOR_FIXES = (remarks.TRY_LABEL, "caution", STEPS_LABEL, "its options")
