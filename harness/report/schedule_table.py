@@ -142,7 +142,8 @@ def _format_anomalies(cost: FaultCost, results: Results) -> str:
         return f"up to {cost.maybe_violations:,}" if not unplaced else UNKNOWN
     if split_s := _measure_split(cost, results):
         return "two primaries to the end" if split_s == inf else f"two primaries for {format_brief_time(split_s)}"
-    return UNKNOWN if unplaced else NO_ANOMALY
+    has_unjudged = results.valid == "unknown" and not MEASURED_TYPES.issuperset(results.counts)  # only violations are placed in rows
+    return UNKNOWN if unplaced or has_unjudged else NO_ANOMALY
 
 
 def _list_anomaly_types(results: Results) -> list[str]:

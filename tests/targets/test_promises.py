@@ -136,7 +136,7 @@ async def test_waiver_note_fits_the_workload(name, workload, options, note, monk
 async def test_invalid_verdict_notes_that_requested_stale_reads_are_documented(name, reads, tmp_path):
     cls = find("targets", name)
     for options, valid, warned in (({"reads": reads}, False, True), ({"reads": reads}, True, False), ({}, False, False)):
-        events, results = [], SimpleNamespace(valid=valid, coverage={"faults": {}}, tested={}, example=None, checkers={})
+        events, results = [], SimpleNamespace(valid=valid, coverage={"faults": {}}, tested={}, example=None, checkers={}, rate=None)
         setup = set_up(Plan(target=name, workload="register", target_options=options))
         await update_promise(setup, None, events.append)
         add_run_facts(results, Events(events), tmp_path)

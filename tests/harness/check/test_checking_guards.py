@@ -212,7 +212,8 @@ def test_each_explaining_step_gets_the_case_and_its_results(bench, consistency):
     steps.add_user_reports.assert_called_once_with(results, {"set": ANY})
     steps.annotate_failed_writes.assert_called_once_with(history, verdict.anomalies)
     steps.describe_guess.assert_called_once_with(case, request, results, make_checker)
-    steps.annotate_causes.assert_called_once_with(case.timeline, ["n1", "n2"], results, bench.folder / "logs")
+    steps.annotate_causes.assert_called_once_with(case.timeline, ["n1", "n2"], results, bench.folder / "logs", ANY)
+    assert list(steps.annotate_causes.call_args.args[-1]) == [verdict]
     steps.add_run_facts.assert_called_once_with(results, events, bench.folder, case.timeline.polls)
     steps.add_inside_gaps.assert_called_once_with(results)
     steps.add_fault_costs.assert_called_once_with(case, results)

@@ -139,3 +139,9 @@ def test_the_refusals_of_followers_are_counted_apart(tmp_path):
     for number, error in enumerate(["NotLeader: n1 leads"] * 7 + ["Definite: busy"] * 2):
         run.add_call(1, 1.1, 500 + number, "add", 9000 + number, "n2", "fail", error)
     assert "succeeded, 7 refused by followers)" in str(check(tmp_path, run))
+
+
+def test_anomalies_that_leave_the_verdict_unknown_are_not_shown_as_none(tmp_path):
+    verdict = check(tmp_path, under_a_long_skew())
+    verdict.results.valid, verdict.results.counts = "unknown", {"G-single-item-realtime": 75}
+    assert set(list_cells(verdict, "anomalies").values()) == {"unknown"}
