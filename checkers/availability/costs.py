@@ -90,6 +90,7 @@ def summarize_outages(service: Service, group: Group) -> Outage | None:
         error=service.requests.find_commonest_error(longest.unserved),
         others_s=to_seconds(total - longest.length),
         others_at_s=[(to_seconds(each.gap.start), to_seconds(each.gap.end)) for each in outages if each is not longest and not each.keys],
+        at_most_s=to_seconds(max(at_most, longest.length)),
     )
 
 

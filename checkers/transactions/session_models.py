@@ -1,5 +1,6 @@
 """What the models that include each process's order mean for transactions. Elle's table (data/models.tsv) gives them no anomalies.
 
+linearizable        each transaction is one operation: strict-serializable
 sequential          one order of the transactions keeps each process's order: strong-session-serializable
 causal              causal-cerone, in which a process's earlier transactions are also causes (Biswas & Enea 2019)
 PRAM, and the four  as for single operations, with each micro-op as one. They promise no isolation.
@@ -27,7 +28,9 @@ IMPOSSIBLE_READS = frozenset({"garbage-read", "G1a", "duplicate-elements"})
 
 def list_prohibited_types(model: str) -> frozenset[str]:
     """Return the anomalies of transactions that violate a model, which may be any in the table."""
-    if model in (SEQUENTIAL, "linearizable"):
+    if model == "linearizable":
+        return prohibited("strict-serializable")
+    if model == SEQUENTIAL:
         return prohibited(SESSION_SERIALIZABLE)
     if model == CAUSAL:
         missed_causes = {type_ for type_, meaning in load_model_table().meaning.items() if CAUSAL_VIOLATION in meaning}

@@ -78,10 +78,7 @@ def build_verdict(
         reason = undecided or f"the anomalies do not violate {expected}, but these rules cannot show that it holds either"
         if not prohibited_types:
             reason = f"no anomaly violates {expected}, but no model that implies it was shown to hold either"
-        hint = ""
-        if expected == "linearizable" and STRICT_SERIALIZABLE in violated_models:
-            hint = f"that model is for single objects; the anomalies violate the one for transactions: --consistency {STRICT_SERIALIZABLE}"
-        reasons = [Reason("model-not-decided", reason, hint=hint)]
+        reasons = [Reason("model-not-decided", reason)]
     elif counts and valid:
         reasons = [Reason(ALLOWED_ANOMALIES, f"{expected} allows what was found", ", ".join(tolerated_types))]
     violated_models -= {SEQUENTIAL, *MICRO_OP_MODELS}  # they are checked only on request, and `not` does not depend on that

@@ -134,6 +134,7 @@ def test_promised_model_decides_which_anomalies_are_allowed():
     assert ListAppend().check(skew, CheckContext(expected="snapshot-isolation")).valid is True
     assert ListAppend().check(skew, CheckContext()).valid is False
     assert judge(skew, "linearizable").valid is False  # it implies sequential consistency
+    assert judge(stale, "linearizable").valid is False and judge(stale, "sequential").valid is True
 
 
 def test_valid_history_lists_only_the_strongest_model():

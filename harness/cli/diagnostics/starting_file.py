@@ -45,6 +45,7 @@ FILE_GUIDE, PROGRAM_GUIDE = "docs/guides/any-system.md", "docs/guides/any-langua
 ADDRESS_ADVICE = "It must connect only to the addresses that it is given: in a copy, one that a server advertises may be the original's."
 
 
+MODEL_LINE = '# consistency = "linearizable"  # if it promises that; otherwise stale reads pass'
 PROGRAM_STEPS = (
     f"# Or, in place of `write` and `read`, a client program in any language ({PROGRAM_GUIDE}):",
     '# client = "./client"',
@@ -106,12 +107,12 @@ def draft_system_file(containers: Iterable[Container]) -> Draft | None:
     services = f"services = {json.dumps(sorted({each.service or each.name for each in members}))}"
     if known is None:
         vias = [f"# To send the load through {json.dumps(proxy)}, run with --via SERVICE:PORT." for proxy in sorted(proxies)]
-        return Draft(name, [services, _format_port(members), *HTTP_STEPS, *PROGRAM_STEPS, *vias])
+        return Draft(name, [services, _format_port(members), MODEL_LINE, *HTTP_STEPS, *PROGRAM_STEPS, *vias])
     port = f"port = {known.port}" if all(known.port in member.ports for member in members) else _format_port(members)
     if known.workload:
         return Draft(name, [services, port, *_list_broker_lines(known)], f"write its client program ({PROGRAM_GUIDE})")
     explanation = f"# The clients of {known.name} do not speak HTTP. These commands run in each node's container:"
-    return Draft(name, [services, port, explanation, *COMMAND_STEPS, *PROGRAM_STEPS])
+    return Draft(name, [services, port, MODEL_LINE, explanation, *COMMAND_STEPS, *PROGRAM_STEPS])
 
 
 def _find_server_without_http(members: Sequence[Container]) -> KnownStore | None:

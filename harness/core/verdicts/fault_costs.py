@@ -23,6 +23,7 @@ class Outage(msgspec.Struct, omit_defaults=True):
     error         the commonest error
     others_s      the sum of the shorter outages under the same faults
     others_at_s   the beginning and the end of each of those that affected all keys
+    at_most_s     the longest that it may have been; 0 if only `precision_s` tells
     """
 
     from_s: float
@@ -34,6 +35,7 @@ class Outage(msgspec.Struct, omit_defaults=True):
     error: str = ""
     others_s: float = 0.0
     others_at_s: list[tuple[float, float]] = []
+    at_most_s: float = 0.0
 
 
 class Latency(msgspec.Struct, omit_defaults=True):

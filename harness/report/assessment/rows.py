@@ -209,7 +209,7 @@ def format_outage_cell(outage: Outage) -> str:
     if not outage.ended:
         return "did not end"
     if outage.precision_s > MAX_UNSTATED_PRECISION_S:
-        return f"up to {format_seconds(outage.down_s + outage.precision_s)}"
+        return f"up to {format_seconds(outage.at_most_s or outage.down_s + outage.precision_s)}"
     return f"{format_seconds(outage.down_s)} (some keys)" if outage.keys else format_seconds(outage.down_s)
 
 

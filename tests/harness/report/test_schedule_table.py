@@ -145,3 +145,11 @@ def test_anomalies_that_leave_the_verdict_unknown_are_not_shown_as_none(tmp_path
     verdict = check(tmp_path, under_a_long_skew())
     verdict.results.valid, verdict.results.counts = "unknown", {"G-single-item-realtime": 75}
     assert set(list_cells(verdict, "anomalies").values()) == {"unknown"}
+
+
+def test_an_outage_s_upper_bound_is_not_above_the_gap_between_two_writes(tmp_path):
+    verdict = check(tmp_path, under_a_long_skew(), (5, 9))
+    (outage,) = [row.writes for row in verdict.results.availability if row.names == ["cut"]]
+    outage.precision_s = outage.down_s  # as if nothing proved that it lasted
+    bound = re.fullmatch(r"up to (.*) s", list_cells(verdict, "outage")["cut"])
+    assert float(bound[1]) == near(4)

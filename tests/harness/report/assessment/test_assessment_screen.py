@@ -150,6 +150,7 @@ def test_an_outage_cell_has_one_figure_and_the_summary_has_the_others(played):
     own.staleness = Staleness(reads=90, stale=12, max_s=3.2)
     (outage,) = (cost.writes for cost in own.availability if cost.ops)
     outage.down_s, outage.precision_s, outage.others_s, outage.keys = 5.8, 4.0, 2.6, ["a"]
+    outage.at_most_s = 0.0  # as in the results of earlier releases
     assert re.findall(r"[\d.]+", list_table_cells(results)[1][1]) == ["9.8"]
     figures = dict(make_report(results).list_parts())["more figures"]
     assert all(text in figures for text in ("5.8 s", "4 s", "8.4 s", "some keys"))
