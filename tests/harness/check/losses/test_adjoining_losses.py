@@ -122,7 +122,7 @@ def test_a_failover_does_not_borrow_the_limit_of_another_in_its_row(tmp_path, jo
     if joined_by == "delay":
         run.inject("delay", 2.5, 26, nodes=["n3"])
     results = lose_and_check(run, tmp_path, down=(9, 13) if joined_by == "outage" else (0, 0), missed_at=None)
-    assert (results.valid, len(results.availability)) == (valid, 1)
+    assert (results.valid, len(results.availability)) == (valid, 1 if joined_by == "outage" else 3)  # limits apply to the whole group
 
 
 @pytest.mark.costly
