@@ -89,7 +89,7 @@ def add_fault_costs(case: Case, results: Results) -> None:
     """Move the availability checker's rows to `results.availability`, and add the lost writes."""
     facts = results.checkers.get("availability", {}).get("facts") or {}
     results.availability = msgspec.convert(facts.pop("costs", []), list[FaultCost])
-    doubled = [facts.pop("doubled_ops") for entry in results.checkers.values() if "doubled_ops" in (facts := entry.get("facts", {}))]
+    doubled = [own.pop("doubled_ops") for entry in results.checkers.values() if "doubled_ops" in (own := entry.get("facts", {}))]
     if not case.context.is_run:  # a file has rows only for its outages
         return
     if behind := case.context.log.first(Behind):
