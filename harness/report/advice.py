@@ -22,6 +22,8 @@ SETTINGS_BY_TARGET = {"embedded": ("settings",), "maelstrom": (), "program": ()}
 
 # An isolation level that holds, such as serializable, need not be weaker than these.
 SESSION_MODELS = ("causal", "PRAM", "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
+# The models that systems most often promise, in the order in which they are suggested.
+WELL_KNOWN_MODELS = ("serializable", "snapshot-isolation", "repeatable-read", "read-committed")
 
 
 def advise_on_violation(results: Results, example: Anomaly | None) -> str:
@@ -45,12 +47,18 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return _advise_on_durability(results)
     action = advise_on_crash(example) or _advise_where_to_look(results, example)
     if results.holds and results.not_:
-        option = f"--consistency {shlex.quote(results.holds[0])}"
+        option = f"--consistency {shlex.quote(_choose_best_known(results.holds))}"
         if get_maelstrom_workload(results):  # `maelstrom test` lacks this option
             option = f"`splitbrain check RUN {option}`"
         promise = "another model" if results.expected in SESSION_MODELS else "a weaker model"
         action += f"; if it only promises {promise}, check against that, such as {option}"
     return action
+
+
+def _choose_best_known(holds: Sequence[str]) -> str:
+    """Return the first well-known model that one of these is or strengthens, as strong-session-serializable does; else the first."""
+    plain = {model.removeprefix("strong-").removeprefix("session-") for model in holds}
+    return next((model for model in WELL_KNOWN_MODELS if model in plain), holds[0])
 
 
 def _advise_on_known_remedy(results: Results) -> str:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.timeline.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.util.formatting import format_count, format_name_list, join_with_and, merge_repeats
+from splitbrain.harness.core.verdicts.fault_costs import FULLY_COUNTED_TYPES
 from splitbrain.harness.core.verdicts.verdict import (
     SERVING,
     Anomaly,
@@ -399,6 +400,8 @@ def _describe_other_cases(example: Example, results: Results) -> str:
         return ""
     total = _count_violations(results)
     which = "" if total == tally.of else " that were dated" if example.tally else " kept as examples"
+    if not which and not FULLY_COUNTED_TYPES.issuperset(results.broken):
+        which = " that were counted (each may stand for many, also at other times)"
     cases = f"the {tally.of:,} violations{which}"
     if tally.before:
         return f"{tally.before:,} of {cases} happened before the first fault, {WITHOUT_FAULTS}"

@@ -11,7 +11,7 @@ from math import inf
 from splitbrain.harness.check.assessed_row import measure_recovery
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES, FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import FULLY_COUNTED_TYPES, MEASURED_TYPES, FaultCost
 from splitbrain.harness.core.verdicts.rulings import Doubt
 from splitbrain.harness.report.assessment.losses import NO_LOSS
 from splitbrain.harness.report.assessment.rows import (
@@ -31,6 +31,7 @@ from splitbrain.harness.store.results import Results
 
 LOST_WRITE = "lost-write"
 UNKNOWN = "unknown"
+BEFORE_FAULTS = "before the first fault"
 MAX_LABEL_CHARS = 48
 MAX_LISTED = 3  # rows that a line beside the table names
 
@@ -49,6 +50,8 @@ def format_schedule_table(results: Results, width: int, most_lines: int | None =
 def list_schedule_rows(results: Results) -> list[TableRow]:
     """Return a row for each fault in order, and then for each that was never injected."""
     rows = []
+    if all(cost.ops for cost in results.availability) and _list_unplaced_types(results):
+        rows.append(TableRow(BEFORE_FAULTS, (), UNKNOWN, f"{UNKNOWN}: not every violation can be dated"))
     for cost in results.availability:
         cells = [_format_outage(cost), _format_loss(cost, results), _format_anomalies(cost, results), _format_recovery(cost, results)]
         verdict = _decide(cost, results)
@@ -101,7 +104,7 @@ def _name_with_overlaps(cost: FaultCost, costs: list[FaultCost]) -> str:
 def _label(cost: FaultCost, results: Results) -> str:
     """Return the escaped first cell, as in `cut: n1 isolated at 7.0 s`."""
     if not cost.ops:
-        return "before the first fault"
+        return BEFORE_FAULTS
     when = f" at {cost.from_s:.1f} s"
     described = _show(f"{_name(cost)}: {cost.fault}{when}", results)
     return described if len(cost.names) == 1 and len(described) <= MAX_LABEL_CHARS else _show(_name(cost) + when, results)
@@ -155,9 +158,13 @@ def _list_anomaly_types(results: Results) -> list[str]:
 
 
 def _list_unplaced_types(results: Results) -> list[str]:
-    """Return the types of which some violations are in no row, since their checker has kept only examples."""
-    types = _list_anomaly_types(results)
-    return [type_ for type_ in types if sum(cost.violations.get(type_, 0) for cost in results.availability) < results.counts.get(type_, 1)]
+    """Return the types of which some violations may be in no row, since their checker counts many as one, or has kept only examples."""
+    return [
+        type_
+        for type_ in _list_anomaly_types(results)
+        if type_ not in FULLY_COUNTED_TYPES
+        or sum(cost.violations.get(type_, 0) for cost in results.availability) < results.counts.get(type_, 1)
+    ]
 
 
 def _measure_split(cost: FaultCost, results: Results) -> float:

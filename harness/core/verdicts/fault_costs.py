@@ -9,6 +9,9 @@ NO_FAULT, NO_FAULT_OCCASION = "no fault", "no fault had been injected"
 LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED = "loss-accepted", "loss-not-accepted", "loss-undecided"
 # The violations that a row's own figures show, so that they are not among its `violations`.
 MEASURED_TYPES = frozenset({"outage-too-long", "majority-outage", "latency-too-high", "not-recovered"})
+# The violations of which every occurrence is counted. Of any other type, one may stand for many at other times: checkers count one cycle
+# for each strongly connected component, one violation for each key or session, or one for all reads that miss an element.
+FULLY_COUNTED_TYPES = MEASURED_TYPES | {"lost-write", "unexpected-exit"}
 ACCEPTING_LIMIT = "accepting-max-loss"  # a fact of the availability checker: the --max-loss with which the run's losses would pass
 
 

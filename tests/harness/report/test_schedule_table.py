@@ -114,10 +114,42 @@ def test_all_stale_transactions_are_counted_under_their_faults(tmp_path):
     counts = {"".join(row.names): sum(row.violations.values()) for row in verdict.results.availability}
     assert counts == {"": 2, "skew": 0, "cut": 12, "crash": 0}
     text = " ".join(str(verdict).split())
-    assert "2 of the 14 violations happened before the first fault" in text
+    assert re.search(r"2 of the 14 violations that were counted \(.*\) happened before the first fault", text)
     assert "a stale read on n1 missed a write that n2 had acknowledged 100 ms earlier" in text
     assert re.search(r"T\d \(process \d+ on n1, request #\d+ at \d\.\d+ s", text)
     assert "happened at 1.1 s, before any fault" in text
+
+
+def assert_no_row_is_cleared(verdict):
+    anomalies, verdicts = list_cells(verdict, "anomalies"), list_cells(verdict, "verdict")
+    assert list(verdicts) == ["before the first fault", "skew", "cut", "crash"]
+    assert "invalid" in verdicts.values()
+    for name, cell in verdicts.items():
+        assert anomalies[name].startswith("at least" if cell == "invalid" else "unknown")
+        assert cell.startswith(("invalid", "unknown"))
+
+
+def test_one_cycle_that_stands_for_stale_reads_in_all_rows_clears_none(tmp_path):
+    run = under_a_long_skew()
+    run.add_call(1, 1.01, 0, "txn", [["append", 0, 1]], "n2")
+    for process, at in enumerate([2, 4, 6, 19, 25], 1):
+        run.add_call(at, at + 0.01, process, "txn", [["r", 0, None]], "n1", result=[["r", 0, []]])
+    run.add_call(28, 28.01, 9, "txn", [["r", 0, None]], "n2", result=[["r", 0, [1]]])
+    verdict = sb.check(run.store_as("list-append", tmp_path / "run", schedule="faults.toml", consistency="strict-serializable"))
+    assert verdict.results.counts == {"G-single-item-realtime": 1}
+    assert_no_row_is_cleared(verdict)
+    assert "such as --consistency serializable" in " ".join(str(verdict).split())
+
+
+def test_one_key_that_is_stale_in_all_rows_clears_none(tmp_path):
+    run = under_a_long_skew()
+    run.add_call(0.5, 0.51, 0, "write", 1, "n2")
+    for at in (tick / 5 for tick in range(5, 150)):
+        run.add_call(at, at + 0.01, 0, "write", 2, "n2")
+        run.add_call(at + 0.1, at + 0.11, 1, "read", None, "n1", result=1)
+    verdict = sb.check(run.store_as("register", tmp_path / "run", schedule="faults.toml", consistency="linearizable"))
+    assert verdict.results.counts["nonlinearizable"] == 1
+    assert_no_row_is_cleared(verdict)
 
 
 def test_the_cause_is_that_of_the_example_shown(tmp_path):
@@ -131,7 +163,7 @@ def test_the_cause_is_that_of_the_example_shown(tmp_path):
     text = " ".join(str(verdict).split())
     assert re.search(r"happened on .*n3 at 6\.1 s, during cut \(n1 isolated\) and skew", text)
     assert re.search(r"when the example went wrong \(by 6\.1 s\): partition [^;]* \(cut, ", text)
-    assert "1 of the 2 violations happened before the first fault" in text
+    assert re.search(r"1 of the 2 violations .* happened before the first fault", text)
 
 
 def test_the_refusals_of_followers_are_counted_apart(tmp_path):

@@ -86,7 +86,10 @@ def test_the_outage_of_the_only_node_is_named_once_and_the_advice_is_about_durab
     assert "durability" not in summarize(Anomaly("lost-write", "m"), **fields)["next step"]
 
 
-@pytest.mark.parametrize(("count", "cases"), [(3, "the 3 violations"), (9, "the 3 violations kept as examples")])
+@pytest.mark.parametrize(
+    ("count", "cases"),
+    [(3, "the 3 violations that were counted (each may stand for many, also at other times)"), (9, "the 3 violations kept as examples")],
+)
 def test_a_sample_of_violations_is_called_one(count, cases):
     example = Example("G1c", (None, 2.0), happened=Happened(faults=["pause of n1"]), during={"pause": 3}, of=3)
     cause = summarize(Anomaly("G1c", "m"), counts={"G1c": count}, example=example)["likely cause"]
