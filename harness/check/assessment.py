@@ -18,6 +18,7 @@ from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.chores import list_chores
 from splitbrain.harness.check.explanations.load_rate import describe_missed_rate
+from splitbrain.harness.check.explanations.run_facts import INTERRUPTED_AT
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.repeated_errors import explain_repeating_error
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
@@ -80,7 +81,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
             rows.append(judged.row)
             rulings += judged.rulings
         else:
-            assessed.not_played.append(_explain_absence(part))
+            assessed.not_played.append(_explain_absence(part, record))
             rulings += assign_part(own.rulings if own is not None else (), part.folder)
     for part in record.first_tries:
         if (own := parts.get(part.folder)) is None:
@@ -129,17 +130,31 @@ def _combine(
     ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
     results = _combine_parts(folder, ranked, parts)
     replaced = {part.folder for part in record.first_tries} - results.parts.keys()
-    counting = [own for name, own in parts.items() if name not in replaced]
-    _add_side_effects(results, counting)
-    _join_rates(results, counting)
+    counting = {name: own for name, own in parts.items() if name not in replaced}
+    _add_side_effects(results, list(counting.values()))
+    _join_rates(results, list(counting.values()))
     results.notes = [*record.notes, *results.notes]
     results.assessed = assessed
     if any(chore.fails for chore in assessed.chores):
         results.broken = [*results.broken, CHORE_FAILED]
     assessed.leading = ranked[0].part if ranked else ""
-    if record.interrupted:
-        results.cut_short = results.cut_short or "the assessment was interrupted"
+    results.cut_short = _describe_early_end(record, counting)
     return results
+
+
+def _describe_early_end(record: AssessmentRecord, parts: Mapping[str, Results]) -> str:
+    """Return what was cut short, or "". A part's times count from its own start, so they stand only after its name."""
+    interrupted, failed = [], []
+    for part in (*record.parts, *record.first_tries):
+        if part.folder in parts and (why := parts[part.folder].cut_short):
+            name = f"{part.failure} in {part.service}"
+            if record.interrupted and why.startswith(INTERRUPTED_AT):
+                interrupted.append(name)
+            else:
+                failed.append(f"in the run of {name}: {why}")
+    during = f" during {', '.join(interrupted)}" if interrupted else ""
+    whole = [f"the assessment was interrupted{during}"] if record.interrupted else []
+    return "; ".join([*whole, *failed[:1]])
 
 
 def _list_risks(folder: Path, record: AssessmentRecord, row: AssessedRow, results: Results) -> list[Fix]:
@@ -155,7 +170,10 @@ def _list_risks(folder: Path, record: AssessmentRecord, row: AssessedRow, result
     return [risk for risk in list_open_risks(run, failure) if risk.action not in named]
 
 
-def _explain_absence(part: Part) -> Part:
+def _explain_absence(part: Part, record: AssessmentRecord) -> Part:
+    for first in record.first_tries:
+        if (first.service, first.failure) == (part.service, part.failure) and not part.folder:
+            part = replace(part, set_aside=first.set_aside)
     if part.not_played:
         return replace(part)
     why = "its run has no verdict" if part.folder else "the run ended before it"
@@ -245,7 +263,6 @@ def _add_side_effects(results: Results, parts: Sequence[Results]) -> None:
     results.incomplete = _unite(own.incomplete for own in parts)
     results.left_behind = _unite(own.left_behind for own in parts)
     results.broken_containers = {name: problem for own in parts for name, problem in own.broken_containers.items()}
-    results.cut_short = next((own.cut_short for own in parts if own.cut_short), "")
 
 
 def _join_rates(results: Results, parts: Sequence[Results]) -> None:

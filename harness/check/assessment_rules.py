@@ -92,4 +92,5 @@ def lacks_only_time(row: AssessedRow) -> bool:
 
 def describe_absence(part: Part) -> Reason:
     """Return why a part has no row."""
-    return Reason(NOT_PLAYED, f"{part.failure} in {part.service} was not tested", part.not_played)
+    outcome = "was set aside and not played again" if part.awaits_replay else "was not tested"
+    return Reason(NOT_PLAYED, f"{part.failure} in {part.service} {outcome}", part.not_played)

@@ -273,8 +273,7 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
     is_verdict = label.isupper()
     # At the usual width, the verdict may run over so that it stays on one line.
     max_verdict_chars = MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix)
-    # A terminal would break a warning within its words. One with something to copy stays whole all the same.
-    is_prose = label == "warning" and width != WIDTH and not re.search("[`/]", text)
+    is_prose = label == "warning" and width != WIDTH
     if (label in UNWRAPPED_LABELS and not is_prose) or (is_verdict and len(text) < max_verdict_chars):
         return [(margin if number else prefix) + line for number, line in enumerate(text.split("\n"))]
     text, commands = re.subn(r"`splitbrain [^`\n]*`", lambda match: match[0].replace(" ", "\0"), text)
@@ -282,7 +281,11 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
     paragraphs = text.split("\n")
     hanging = margin + ("  " if len(paragraphs) > 1 and not is_verdict else "")  # shows where each of several lines begins
     wrapper = textwrap.TextWrapper(width, margin, hanging, break_on_hyphens=False, break_long_words=not (is_verdict or commands))
-    lines = [line for paragraph in paragraphs for line in wrapper.wrap(paragraph)] or [margin]
+    lines = []
+    for paragraph in paragraphs:
+        # A terminal would break a warning within its words. One with something to copy stays whole all the same.
+        lines += [margin + paragraph] if is_prose and re.search("[`/]", paragraph) else wrapper.wrap(paragraph)
+    lines = lines or [margin]
     return [escape_line(line.replace("\0", " ")) for line in (prefix + lines[0][len(prefix) :], *lines[1:])]
 
 

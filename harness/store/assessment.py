@@ -56,7 +56,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     obstacle      what has kept it from being played although it applies: the machine, or a guard of a running project
     unhealthy     what was still wrong with the system after its run; its row then cannot be valid
     steps         the fault of each step, if the failure has several
-    set_aside     for a first try: why its row was played again
+    set_aside     for a first try, and for its row if no second try began: why the row was to be played again
     was_overloaded  for a first try: the machine was overloaded during it
     """
 
@@ -71,6 +71,11 @@ class Part(msgspec.Struct, omit_defaults=True):
     obstacle: Obstacle = ""
     set_aside: str = ""
     was_overloaded: bool = False
+
+    @property
+    def awaits_replay(self) -> bool:
+        """Whether its first try was set aside, and no second one has begun."""
+        return bool(self.set_aside) and not self.folder
 
 
 class Acceptance(msgspec.Struct, omit_defaults=True):

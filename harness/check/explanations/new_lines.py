@@ -26,6 +26,11 @@ SEVERITIES = (  # the worst first
     re.compile(r"\b(?:fail(?:ed|ure)?|cannot|can't|could not|unable|denied|refused)\b", re.IGNORECASE),
     re.compile(r"\bwarn(?:ing)?\b|\"s\": ?\"W\"|\[WRN\]", re.IGNORECASE),
 )
+_FRAGMENT = re.compile(  # a part of an entry of several lines that says nothing alone
+    r"(?:^|<\d+\.\d+\.\d+>)(?:\t|\s\s)\s*+(?![A-Z]\w* [a-z]|exception )"  # indented, also after Erlang's process, and no sentence
+    r"|^(?:Traceback \(most recent call last\)|During handling of the above exception|The above exception was the direct cause)"
+    r"|\*\* When Server state =="
+)
 _WITHOUT_DIGITS = str.maketrans("", "", "0123456789")
 
 
@@ -62,7 +67,8 @@ def select_new_lines(lines: ServiceLines, nodes: Collection[str], suspects: Coll
 
 
 def _list_shapes(lines: Iterable[PlacedLine]) -> Iterator[tuple[str, PlacedLine]]:
-    for line in islice(_drop_repeats(islice(lines, MAX_READ_LINES)), MAX_COMPARED_LINES):
+    telling = (line for line in _drop_repeats(islice(lines, MAX_READ_LINES)) if not _FRAGMENT.search(line.text[:MAX_COMPARED_CHARS]))
+    for line in islice(telling, MAX_COMPARED_LINES):
         yield make_log_template(strip_line(line.text)[:MAX_COMPARED_CHARS]), line
 
 

@@ -26,6 +26,7 @@ from splitbrain.harness.core.events.run import Capped, EngineStalled, HookFailed
 from splitbrain.harness.core.events.subject import SettingsOverridden, Waived
 from splitbrain.harness.store.results import Results
 
+INTERRUPTED_AT = "interrupted at"
 ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
 
 
@@ -98,12 +99,12 @@ def describe_early_end(events: Events, folder: Path) -> str:
     phases = [event.phase for event in events.select(PhaseBegan)]
     reasons = []
     for event in events.select(Interrupted, RunLost, RunCrashed):
-        when = f"at {event.time / 1e9:.1f} s"
+        when = f"{event.time / 1e9:.1f} s"
         match event:
             case Interrupted():
-                reasons.append(f"interrupted {when}")
+                reasons.append(f"{INTERRUPTED_AT} {when}")
             case RunLost() | RunCrashed(cut_short=True):
-                reasons.append(f"{when}: {event.says}")
+                reasons.append(f"at {when}: {event.says}")
     if phases and "final" not in phases:
         last_phase = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
         why = "" if reasons else _read_error(folder)

@@ -24,6 +24,7 @@ from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
 
 MAX_FIXES, MAX_QUOTES = 3, 2
 MAX_FIX_LINES = 6  # no built-in fix is longer, and half of one could do harm
+MAX_RISK_LINES = 4
 NO_CAUSE = "not known"
 CONSEQUENCE = re.compile(r", so |; |\. (?=[A-Z])")  # what follows a cause in its sentence
 
@@ -39,6 +40,8 @@ class Depth(IntEnum):
 
 def tell_briefly(finding: ToldFinding, depth: Depth, override: Override | None, screen: Screen) -> Text:
     """Return the finding's text for its slot."""
+    if depth is Depth.CAUSE and dict(finding.parts)[WHAT_LABEL][0] == NOT_PROVOKED:  # its title names no harm, so its cause must
+        return [(finding.label, screen.shorten(f"{finding.title}: {finding.fixes[0].says}", MAX_RISK_LINES))]
     if depth is Depth.CAUSE:
         return [(finding.label, screen.shorten(f"{finding.title}: {_name_cause(finding)}", 3 if finding.fails else 2))]
     parts = [(finding.label, finding.title, 2)]

@@ -86,7 +86,7 @@ class Screen:
                 yield ""
             follows_finding, is_in_finding = is_in_finding and not is_numbered, is_in_finding or is_numbered
             texts = [text for _, text in alike]
-            for text in texts if label == WARNING_LABEL else ["\n".join(texts)]:  # a path in one warning would keep all from wrapping
+            for text in texts if label == WARNING_LABEL else ["\n".join(texts)]:  # each warning has its own label
                 yield from wrap_paragraph(label, text, self.width)
 
     def _count_hidden(self) -> Text:

@@ -49,6 +49,8 @@ def find_shape(line: str) -> str:
 def tell_quotes(quotes: Iterable[Quote]) -> list[str]:
     """Return a sentence for each kind of line, with all the nodes that logged one."""
     alike: dict[str, list[Quote]] = {}
-    for quote in quotes:
-        alike.setdefault(find_shape(quote.line), []).append(quote)
+    quotes = list(quotes)
+    for node, line in quotes:
+        fullest = next((other.line for other in quotes if other.line.startswith(f"{line} (in ")), line)  # an exception with its place
+        alike.setdefault(find_shape(fullest), []).append(Quote(node, fullest))
     return [f"{', '.join(sorted({each.node for each in group}))}{LOGGED_MARKER}{quote_text(group[0].line)}" for group in alike.values()]

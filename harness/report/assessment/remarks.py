@@ -286,8 +286,12 @@ def _describe_gaps(results: Results, is_brief: bool) -> list[str]:
     """Return all that was not tested, the most serious first. In the brief form, what is usual shares a sentence."""
     omitted = [part for part in get_assessed(results).not_played if not part.is_missing and part.failure != EPISODES]
     withheld = _describe_omissions(results, [part for part in omitted if part.obstacle])
-    inapplicable = _describe_omissions(results, [part for part in omitted if not part.obstacle])
-    usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results), *inapplicable]
+    others = [part for part in omitted if not part.obstacle]
+    unwanted = [part for part in others if "--nemesis" in part.not_played]  # these apply, and that option would play them
+    rest = _describe_omissions(results, unwanted if is_brief else others)
+    usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results), *rest]
+    if is_brief and (count := len(others) - len(unwanted)):
+        usual.append(f"{format_count(count, 'failure')} that {'does' if count == 1 else 'do'} not apply here (see --details)")
     return [*_describe_untested(results), *withheld, *describe_unchecked_chores(results), *(["; ".join(usual)] if is_brief else usual)]
 
 

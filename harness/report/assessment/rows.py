@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, find_main_cost
 from splitbrain.harness.check.assessment_rules import lacks_only_time
 from splitbrain.harness.check.row_verdict import UNHEALTHY
@@ -103,6 +101,8 @@ def describe_broken_nodes(own: Results, shorten: Callable[[str], str] = str) -> 
 
 def describe_absence(part: Part) -> str:
     """Say why a failure has no row."""
+    if part.awaits_replay:
+        return f"unknown: played, but set aside because {part.set_aside}, and not played again ({part.not_played})"
     outcome = "unknown" if part.folder and part.is_missing else NOT_TESTED
     return f"{outcome}: {part.not_played}" if part.not_played else outcome
 
@@ -136,9 +136,10 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
             yield TableRow(escape_line(row.says), cells, choose_style(cells[-1]), allowed_stale_s=_find_allowed_staleness(row))
             reason_above = ""
         if part := absent.get(failure):
-            why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
-            yield TableRow(escape_line(part.says), (), "unknown", escape_line(why))
-            reason_above = part.not_played
+            why = describe_absence(part)
+            shown = f"{why.partition(':')[0]}: as above" if why == reason_above else why
+            yield TableRow(escape_line(part.says), (), "unknown", escape_line(shown))
+            reason_above = why
 
 
 def _find_allowed_staleness(row: AssessedRow) -> float | None:

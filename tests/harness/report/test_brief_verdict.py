@@ -172,3 +172,9 @@ def test_a_replay_announces_faults_only_if_it_has_some(faults, capsys):
     view.on_event(FaultsRequested(faults))
     view.on_event(PhaseBegan("fault"))
     assert ("with faults" in capsys.readouterr().out) == bool(faults)
+
+
+def test_a_warning_with_a_path_stays_whole_and_the_others_wrap():
+    with_path = f"{'word ' * 20}store/latest"
+    first, *others = summary.wrap_paragraph("warning", f"{with_path}\n{'other ' * 30}", 80)
+    assert first.endswith(with_path) and len(others) > 1 and all(len(line) <= 80 for line in others)

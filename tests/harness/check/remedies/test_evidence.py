@@ -180,3 +180,22 @@ def test_two_primaries_explain_the_writes_that_they_took_after_the_failure(tmp_p
 def test_writes_during_the_failure_keep_their_own_cause(tmp_path):
     own, findings = assess(tmp_path, split_brain("partition", STOP_S, END_S - 3))
     assert ([fix.mechanism for fix in own.fixes], len(findings)) == (["failover", "rejoin"], 2)
+
+
+def test_fragments_of_a_long_entry_are_not_quoted(tmp_path):
+    python = [
+        "Traceback (most recent call last):",
+        '  File "/app/server.py", line 70, in <module>',
+        "    log = open_log()",
+        "OSError: full",
+    ]
+    erlang = ["** Generic server terminating", "** When Server state == {q,", "     undefined,undefined,", "     {content,60,"]
+    lines = [*python, *(f"[error] <0.1254.0> {line}" for line in erlang), "    No space left on device"]
+    own, _ = assess(tmp_path, lose_all_in_a_stop(), n1=[(6, line) for line in lines])
+    expected = {"OSError: full", "[error] <0.1254.0> ** Generic server terminating", "No space left on device"}
+    assert {line.text for line in own.new_lines} == expected
+
+
+def test_an_exception_is_quoted_once_with_its_place():
+    quotes = [Quote("one", "struct.error: too short"), Quote("two", "struct.error: too short (in journal.py:201)")]
+    assert tell_quotes(quotes) == ["one, two logged: struct.error: too short (in journal.py:201)"]

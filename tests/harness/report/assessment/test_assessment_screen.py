@@ -177,3 +177,65 @@ def test_a_store_with_many_flaws_keeps_each_on_the_screen(tmp_path):
     assert len(findings) >= 5 and count_rows(screen.splitlines(), WIDTH) <= HEIGHT
     assert all(finding.title in read_words(screen) for finding in findings)
     assert all(row.says.split()[-1] in screen for row in assessment.results.assessment)
+
+
+def interrupt(tmp_path, *failures):
+    """Return an assessment with one row, which was interrupted before these failures had theirs."""
+    assessment = SimulatedAssessment(tmp_path).play("replica-restart")
+    assessment.record.interrupted = True
+    assessment.record.parts += [Part("db", failure, failure, not_played="Ctrl-C", is_missing=True) for failure in failures]
+    return assessment
+
+
+def list_absences(results):
+    return [row.why for row in list_table_rows(results, results.assessed.services[0]) if row.why]
+
+
+def test_a_row_that_was_set_aside_and_not_replayed_says_so(tmp_path):
+    assessment = interrupt(tmp_path, "primary-kill", "power-cut").play("primary-kill", down_s=3, takeover_s=3)
+    assessment.record.first_tries = [replace(assessment.record.parts.pop(), set_aside="it was busy", was_overloaded=True)]
+    results = finish(assessment)
+    set_aside, never_played = list_absences(results)
+    assert all(text in set_aside for text in ("set aside", "it was busy", "Ctrl-C")) and "not tested" not in set_aside
+    assert never_played == "not tested: Ctrl-C"
+    assert ["not tested" in reason.headline for reason in results.list_reasons() if "primary-kill" in reason.headline] == [False]
+
+
+def test_as_above_stands_only_under_the_same_text(tmp_path):
+    assessment = interrupt(tmp_path, "primary-stop", "primary-kill", "power-cut")
+    assessment.record.parts[1].folder = "parts/begun"
+    assert list_absences(finish(assessment)) == ["unknown: Ctrl-C", "not tested: Ctrl-C", "not tested: as above"]
+
+
+@pytest.mark.parametrize(
+    ("own", "whole"),
+    [
+        ("interrupted at 31.1 s", "the assessment was interrupted during replica-restart in db"),
+        ("at 9.0 s: no disk", "the assessment was interrupted; in the run of replica-restart in db: at 9.0 s: no disk"),
+    ],
+)
+def test_the_clock_of_a_row_is_not_that_of_the_assessment(tmp_path, own, whole):
+    assessment = interrupt(tmp_path)
+    (part,) = assessment.parts.values()
+    part.cut_short = own
+    assert finish(assessment).cut_short == whole
+
+
+def test_a_risk_keeps_its_consequence_on_a_full_screen(played):
+    results = multiply(played, [*[1] * 8, *[0] * 8])
+    results.parts["parts/0"].standing_risks = [Fix("trap is on, so it waits. That can prevent the failover", "Unset trap")]
+    screen = read_words(make_report(results).format_run())
+    assert "That can prevent the failover" in screen and "Unset trap" not in screen
+
+
+def test_the_screen_names_real_gaps_first_and_only_counts_what_does_not_apply(played):
+    results = multiply(played, [0])
+    results.assessed.not_played = [
+        *(Part("db", failure, "", not_played="there is none") for failure in ("odd-member", "proxy-restart")),
+        Part("db", "clock-step", "", not_played="left out by --nemesis"),
+        Part("db", "power-cut", "", not_played="it could destroy data", obstacle="guard"),
+    ]
+    report = make_report(results)
+    screen = read_words(report.format_run())
+    assert screen.index("power-cut") < screen.index("clock-step") < screen.index("2 failures") and "odd-member" not in screen
+    assert "odd-member, proxy-restart (there is none)" in read_words("\n".join(report.format_summary()))
