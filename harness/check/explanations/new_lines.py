@@ -29,7 +29,7 @@ SEVERITIES = (  # the worst first
 _FRAGMENT = re.compile(  # a part of an entry of several lines that says nothing alone
     r"(?:^|<\d+\.\d+\.\d+>)(?:\t|\s\s)\s*+(?![A-Z]\w* [a-z]|exception )"  # indented, also after Erlang's process, and no sentence
     r"|^(?:Traceback \(most recent call last\)|During handling of the above exception|The above exception was the direct cause)"
-    r"|\*\* When Server state =="
+    r"|\*\* (?:When Server state ==|Last message in was|Reason for termination ==$)"
 )
 _WITHOUT_DIGITS = str.maketrans("", "", "0123456789")
 

@@ -287,11 +287,12 @@ def _describe_gaps(results: Results, is_brief: bool) -> list[str]:
     omitted = [part for part in get_assessed(results).not_played if not part.is_missing and part.failure != EPISODES]
     withheld = _describe_omissions(results, [part for part in omitted if part.obstacle])
     others = [part for part in omitted if not part.obstacle]
-    unwanted = [part for part in others if "--nemesis" in part.not_played]  # these apply, and that option would play them
-    rest = _describe_omissions(results, unwanted if is_brief else others)
-    usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results), *rest]
-    if is_brief and (count := len(others) - len(unwanted)):
-        usual.append(f"{format_count(count, 'failure')} that {'does' if count == 1 else 'do'} not apply here (see --details)")
+    usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results)]
+    is_chosen = any("--nemesis" in part.not_played for part in others)  # then the user may miss a row that they have named
+    if is_brief and others and not is_chosen:
+        usual.append(f"{format_count(len(others), 'failure')} that {'does' if len(others) == 1 else 'do'} not apply here (see --details)")
+    else:
+        usual += _describe_omissions(results, others)
     return [*_describe_untested(results), *withheld, *describe_unchecked_chores(results), *(["; ".join(usual)] if is_brief else usual)]
 
 

@@ -189,7 +189,13 @@ def test_fragments_of_a_long_entry_are_not_quoted(tmp_path):
         "    log = open_log()",
         "OSError: full",
     ]
-    erlang = ["** Generic server terminating", "** When Server state == {q,", "     undefined,undefined,", "     {content,60,"]
+    erlang = [
+        "** Generic server terminating",
+        "** When Server state == {q,",
+        "** Reason for termination ==",
+        "     undefined,undefined,",
+        "     {content,60,",
+    ]
     lines = [*python, *(f"[error] <0.1254.0> {line}" for line in erlang), "    No space left on device"]
     own, _ = assess(tmp_path, lose_all_in_a_stop(), n1=[(6, line) for line in lines])
     expected = {"OSError: full", "[error] <0.1254.0> ** Generic server terminating", "No space left on device"}

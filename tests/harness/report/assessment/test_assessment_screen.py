@@ -232,10 +232,11 @@ def test_the_screen_names_real_gaps_first_and_only_counts_what_does_not_apply(pl
     results = multiply(played, [0])
     results.assessed.not_played = [
         *(Part("db", failure, "", not_played="there is none") for failure in ("odd-member", "proxy-restart")),
-        Part("db", "clock-step", "", not_played="left out by --nemesis"),
         Part("db", "power-cut", "", not_played="it could destroy data", obstacle="guard"),
     ]
     report = make_report(results)
     screen = read_words(report.format_run())
-    assert screen.index("power-cut") < screen.index("clock-step") < screen.index("2 failures") and "odd-member" not in screen
+    assert screen.index("power-cut") < screen.index("2 failures") and "odd-member" not in screen
     assert "odd-member, proxy-restart (there is none)" in read_words("\n".join(report.format_summary()))
+    results.assessed.not_played.append(Part("db", "clock-step", "", not_played="left out by --nemesis"))
+    assert "odd-member" in make_report(results).format_run()  # the user may have named it
