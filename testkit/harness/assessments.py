@@ -68,7 +68,8 @@ class SimulatedAssessment:
 def simulate_weak_cluster(store):
     """Return an assessment in which an isolation loses 4 s of writes, and a power cut loses 1 s and leaves n3 broken."""
     assessment = SimulatedAssessment(store).play("replica-restart")
-    assessment.record.parts.append(Part("db", "primary-stop", SAYS["primary-stop"], not_played="it could destroy existing data"))
+    withheld = Part("db", "primary-stop", SAYS["primary-stop"], not_played="it could destroy existing data", obstacle="guard")
+    assessment.record.parts.append(withheld)
     assessment.play("primary-kill", down_s=3, takeover_s=3)
     assessment.play("primary-isolation", lost=(5, 9), takeover_s=3)
     return assessment.play("power-cut", lost=(4, 5), down_s=8, broken=["n3"])
