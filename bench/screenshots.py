@@ -1,15 +1,15 @@
 """Takes the pictures of report.html that the README and the manual show, and fills in their tables of assessments.
 
     ./dev bench screenshots [--all FOLDER] [--stale-read RUN] [--cycle RUN]
-    ./dev bench screenshots --assessment RUN    only the picture and the table of `splitbrain run` on examples/patroni
-    ./dev bench screenshots --tutorial RUN      the same for the tutorial's Redis, which is examples/power-cut
+    ./dev bench screenshots --assessment RUN    only the screen in "Read the result", from any assessment with a finding
+    ./dev bench screenshots --tutorial RUN      only the screen and the picture of examples/power-cut, for the README and the tutorial
     ./dev bench screenshots --failover RUN      only the picture of the first run in "Test a failover"
     ./dev bench screenshots --application RUN   only the picture of the broken pool, for the guide to an application's failover
 
 An assessment is checked again first, so a stored one gets today's wording.
 
 Each picture comes from a real run, which is made unless its folder is given. The pictures go to docs/images/. With --all, whole pages in
-the light, dark and narrow layouts also go to FOLDER. It needs Chromium, and for new runs what `splitbrain doctor` asks for.
+the light, dark and narrow layouts also go to FOLDER. Pictures need Chromium, and new runs what `splitbrain doctor` asks for.
 """
 
 from __future__ import annotations
@@ -139,17 +139,21 @@ def take_failover_pictures(run: Path) -> None:
 
 
 def show_assessment(name: str, run: Path) -> None:
-    """Write the picture of an assessment, and put its first finding and its table between the markers `verdict: NAME` of the pages."""
-    with tempfile.TemporaryDirectory() as scratch:
-        checked = Path(shutil.copytree(run, Path(scratch, run.resolve().name)))
+    """Put an assessment's first finding and table between the markers `verdict: NAME`. The tutorial's also gets its picture."""
+    run = run.resolve()
+    with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):  # so that the verdict names `store/RUN`
+        checked = Path(shutil.copytree(run, Path("store", run.name)))
         _, results = check_run(checked, CheckRequest())
-        verdict = make_report(results).format().replace(str(checked), "store/latest")
+        verdict = make_report(results).format()
         if (excerpt := THROUGH_TABLE.match(verdict)) is None:
             sys.exit(f"error: {run} is no assessment with a finding.\nhint: give the folder of a plain `splitbrain run` on a Compose file")
-        (checked / "results.json").write_bytes(format_results(results))
-        page = write_report(checked, Path(scratch))
-        height = HEIGHT_WITHOUT_ROWS + ROW_HEIGHT * len(results.assessment)
-        take_screenshot(page, Layout(FIRST_SCREEN.width, height, whole_cards=True), IMAGES / f"report-{name}.png")
+        if name == "tutorial" and shutil.which("chromium") is None:
+            print("warning: report-tutorial.png stays as it is, because Chromium is not installed", file=sys.stderr)
+        elif name == "tutorial":
+            (checked / "results.json").write_bytes(format_results(results))
+            page = write_report(checked, Path(scratch, "project"))
+            height = HEIGHT_WITHOUT_ROWS + ROW_HEIGHT * len(results.assessment)
+            take_screenshot(page, Layout(FIRST_SCREEN.width, height, whole_cards=True), IMAGES / f"report-{name}.png")
     block = re.compile(rf"(<!-- verdict: {name} -->\n).*?(<!-- end of verdict -->)", re.DOTALL)
     for path in PAGES_WITH_TABLES:
         path.write_text(block.sub(lambda match: f"{match[1]}\n```text\n{excerpt[0]}\n  ...\n```\n\n{match[2]}", path.read_text()))
@@ -162,16 +166,16 @@ def main() -> int:
     for name in RUNS:
         parser.add_argument(f"--{name}", dest=name, type=Path, metavar="RUN", help="use this run folder instead of a new run")
     for name in ASSESSMENTS:
-        parser.add_argument(f"--{name}", type=Path, metavar="RUN", help="take only the picture and the table of this assessment")
+        parser.add_argument(f"--{name}", type=Path, metavar="RUN", help="show only this assessment")
     parser.add_argument("--failover", type=Path, metavar="RUN", help="take only the pictures of this run of the failover guide")
     parser.add_argument("--application", type=Path, metavar="RUN", help="take only the picture of this run with a broken pool")
     options = vars(parser.parse_args())
-    if shutil.which("chromium") is None:
-        sys.exit("error: Chromium is not installed.\nhint: apt-get install chromium")
     if assessments := [name for name in ASSESSMENTS if options[name]]:
         for name in assessments:
             show_assessment(name, options[name])
         return 0
+    if shutil.which("chromium") is None:
+        sys.exit("error: Chromium is not installed.\nhint: apt-get install chromium")
     if options["failover"]:
         take_failover_pictures(options["failover"])
         return 0
