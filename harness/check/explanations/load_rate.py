@@ -9,7 +9,6 @@ from splitbrain.harness.core.events.load import ClientsConfigured
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.records.load_rate import LoadRate
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.history.arrays.outline import KINDS
 from splitbrain.harness.store.results import Results
 
 MIN_SPAN_S = 0.5
@@ -25,6 +24,8 @@ def add_load_rate(case: Case, results: Results) -> None:
 
 
 def _measure_rate(case: Case) -> LoadRate | None:
+    from splitbrain.harness.history.arrays.outline import KINDS  # it loads numpy, which the check of a small file does not need
+
     clients = case.context.log.first(ClientsConfigured)
     loaded = [phase.end for phase in case.context.phases if phase.name in ("healthy", "fault")]
     if clients is None or not clients.rate or not clients.threads or not loaded:
