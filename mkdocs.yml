@@ -77,9 +77,7 @@ nav:
       - guides/write-a-target.md
       - extending/index.md
       - guides/compose.md
-      - guides/kubernetes.md
       - guides/connection-urls.md
-      - guides/ssh.md
   - Other jobs:
       - guides/applications.md
       - guides/check-a-history.md
@@ -91,8 +89,6 @@ nav:
       - reference/schedules.md
       - reference/system-files.md
       - guides/any-language.md
-      - reference/scenarios.md
-      - reference/history-formats.md
       - reference/results.md
       - concepts/consistency.md
       - reference/release-notes.md

@@ -133,7 +133,7 @@ def format_checkers() -> Iterator[str]:
     yield (
         "`splitbrain check FILE --as MODEL` runs the checkers of that model. Set their options with `-o KEY=VALUE`; they are shown "
         "with their defaults. "
-        "[History formats](history-formats.md) describes the histories that they accept."
+        "[History formats](../guides/check-a-history.md#history-formats) describes the histories that they accept."
     )
     models: dict[tuple[str, str], list[str]] = {}
     for name, model in sorted(known_models().items()):

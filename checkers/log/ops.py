@@ -23,7 +23,7 @@ from splitbrain.harness.history.history import Call, History
 DATA_OPS = frozenset({"send", "poll", "txn"})
 ASSIGNMENT_OPS = frozenset({"assign", "subscribe"})
 OTHER_OPS = frozenset({"crash", "debug-partitions", "debug-topic-partitions"})
-FORMAT_HINT = 'micro-ops are ["send", key, value] and ["poll"]; see docs/reference/history-formats.md'
+FORMAT_HINT = 'micro-ops are ["send", key, value] and ["poll"]; see docs/guides/check-a-history.md'
 
 
 class Sent(NamedTuple):

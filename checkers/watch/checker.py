@@ -42,7 +42,7 @@ MISSING_KINDS = {BOOKMARK: "missed-event"}
 
 
 class Watch:
-    """Checks `watch` streams against `put`, `delete` and `txn` ops. Their formats are in docs/reference/history-formats.md."""
+    """Checks `watch` streams against `put`, `delete` and `txn` ops. Their formats are in docs/guides/check-a-history.md."""
 
     name: ClassVar[str] = "watch"
     signature = signatures.WATCH

@@ -22,7 +22,7 @@ from splitbrain.harness.history.history import Call, History
 PUT, DELETE = "put", "delete"
 ABSENT = JsonValue("absent", "nothing")  # the value of an absent key
 NULL = to_hashable(None)
-FORMAT_HINT = "see docs/reference/history-formats.md for the format of watches and their writes"
+FORMAT_HINT = "see docs/guides/check-a-history.md for the format of watches and their writes"
 
 
 class Write(NamedTuple):

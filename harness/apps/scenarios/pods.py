@@ -48,7 +48,7 @@ class PodApplication(Application):
 
     requirement = (
         "scenarios need Linux 5.13 or newer on the nodes, and an --agent-image with Python 3.11, nftables and iproute2; "
-        "docs/guides/kubernetes.md shows how to build it"
+        "docs/guides/compose.md shows how to build it"
     )
 
     def __init__(self, attach: Attach, run_id: str, say: Say) -> None:
