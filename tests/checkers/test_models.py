@@ -69,8 +69,7 @@ def test_implied_model_holds_only_if_a_stronger_one_does(checker, write, read):
         assert checker(name).check(serial(wrote, read_it), CheckContext()).valid is True, name
     late = serial(wrote, missed)
     assert checker("view-serializable").check(late, CheckContext()).valid is True
-    verdict = checker("linearizable").check(late, CheckContext())
-    assert (verdict.valid, bool(verdict.reason)) == ("unknown", True)
+    assert checker("linearizable").check(late, CheckContext()).valid is False  # the read is stale
     assert checker("strict-serializable").check(late, CheckContext()).valid is False
 
 
