@@ -13,6 +13,7 @@ from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fault_costs import FULLY_COUNTED_TYPES, MEASURED_TYPES, FaultCost
 from splitbrain.harness.core.verdicts.rulings import Doubt
+from splitbrain.harness.report.advice import RUN_CHECKERS, list_undecided_checkers
 from splitbrain.harness.report.assessment.losses import NO_LOSS
 from splitbrain.harness.report.assessment.rows import (
     NO_ANOMALY,
@@ -30,7 +31,7 @@ from splitbrain.harness.report.meanings import format_anomaly_count
 from splitbrain.harness.store.results import Results
 
 LOST_WRITE = "lost-write"
-UNKNOWN = "unknown"
+UNKNOWN, NONE_FORBIDDEN = "unknown", "none forbidden"
 BEFORE_FAULTS = "before the first fault"
 MAX_LABEL_CHARS = 48
 MAX_LISTED = 3  # rows that a line beside the table names
@@ -146,7 +147,10 @@ def _format_anomalies(cost: FaultCost, results: Results) -> str:
     if split_s := _measure_split(cost, results):
         return "two primaries to the end" if split_s == inf else f"two primaries for {format_brief_time(split_s)}"
     has_unjudged = results.valid == "unknown" and not MEASURED_TYPES.issuperset(results.counts)  # only violations are placed in rows
-    return UNKNOWN if unplaced or has_unjudged else NO_ANOMALY
+    if unplaced or has_unjudged or not RUN_CHECKERS.issuperset(list_undecided_checkers(results)):
+        return UNKNOWN
+    has_permitted = results.counts.keys() - {*results.broken, *MEASURED_TYPES, LOST_WRITE}
+    return NONE_FORBIDDEN if has_permitted else NO_ANOMALY
 
 
 def _list_anomaly_types(results: Results) -> list[str]:

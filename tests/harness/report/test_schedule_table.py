@@ -185,3 +185,19 @@ def test_an_outage_s_upper_bound_is_not_above_the_gap_between_two_writes(tmp_pat
     outage.precision_s = outage.down_s  # as if nothing proved that it lasted
     bound = re.fullmatch(r"up to (.*) s", list_cells(verdict, "outage")["cut"])
     assert float(bound[1]) == near(4)
+
+
+def test_anomalies_are_unknown_if_their_checker_has_no_verdict(tmp_path):
+    run = under_a_long_skew()
+    for at in range(1, 29):
+        run.add_call(at, at + 0.01, 0, "txn", [["r", 0, None]], "n1", "fail", "Definite: busy")
+    verdict = sb.check(run.store_as("list-append", tmp_path / "run", schedule="faults.toml"))
+    assert verdict.results.checkers["list-append"]["valid"] == "unknown"
+    assert set(list_cells(verdict, "anomalies").values()) == {"unknown"}
+
+
+def test_anomalies_that_the_model_permits_are_not_shown_as_none(tmp_path):
+    verdict = check(tmp_path, under_a_long_skew())
+    assert set(list_cells(verdict, "anomalies").values()) == {"none"}
+    verdict.results.counts = {"stale-read": 75}
+    assert set(list_cells(verdict, "anomalies").values()) == {"none forbidden"}
