@@ -94,6 +94,7 @@ class ScheduleDriver:
         self.left_out_episodes: dict[str, list[str]] = {}
         self._episodes_limit_s = request.round_limit_s or request.time_limit_s
         self._patience_s = request.time_limit_s
+        self._end: ScheduleEnd | None = None
         self.ends_when_done = path is not None and self._has_end(path, request.finite_limit_s)
         if self.ends_when_done:
             self.time_limit_s = request.finite_limit_s
@@ -443,7 +444,8 @@ class ScheduleDriver:
 
     def make_end(self, start_ns: int, end_ns: int, requires: Iterable[Require]) -> ScheduleEnd:
         """With `ends_when_done`, return what provides the generator and knows when it is done. `requires` are the workload's."""
-        return ScheduleEnd(self._generate_own(start_ns, end_ns), requires, round(self._patience_s * 1e9))
+        self._end = ScheduleEnd(self._generate_own(start_ns, end_ns), requires, round(self._patience_s * 1e9))
+        return self._end
 
     def _generate_own(self, start_ns: int, end_ns: int) -> ScheduleGenerator:
         instant = frozenset(name for name, fault in self.faults.items() if fault.instant)
@@ -539,7 +541,8 @@ class ScheduleDriver:
             return f"{description} waited in vain for `{line.when[0].text}`: {outcome}"
         if line.when:
             first, last = line.window
-            window_text = f" between {first:g} s and {last:g} s" if first > 0 or last < self.time_limit_s else ""
+            awaited_s = min(last, self._end.length_s or last) if self._end else last
+            window_text = f" between {first:g} s and {awaited_s:g} s" if first > 0 or last < self.time_limit_s else ""
             return f"{description} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
         if line.at and min(line.at) < self.time_limit_s:
             return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"

@@ -46,7 +46,7 @@ class ScheduleEnd:
         self._needed = Counter({require.f: require.min_ok for require in requires if require.where != "final"})
         self._last_step_ns = schedule.start
         self._successes = Counter[str]()  # since the last step
-        self._is_reached = False
+        self.length_s: float | None = None  # of the fault phase, once it is over
 
     def follow(self) -> Generator:
         """Return the generator to run in place of the schedule's own."""
@@ -62,12 +62,13 @@ class ScheduleEnd:
 
     def is_reached(self, now_ns: int) -> bool:
         """Return whether the fault phase is over. Once it is, it stays so."""
-        self._is_reached = self._is_reached or now_ns >= self._schedule.end or self._is_done(now_ns)
-        return self._is_reached
+        if not self.was_reached() and (now_ns >= self._schedule.end or self._is_done(now_ns)):
+            self.length_s = round((now_ns - self._schedule.start) / 1e9, 1)
+        return self.was_reached()
 
     def was_reached(self) -> bool:
         """Return the last answer of `is_reached`. This is cheap enough to ask before every operation."""
-        return self._is_reached
+        return self.length_s is not None
 
     def _is_done(self, now_ns: int) -> bool:
         if self._schedule.has_next_step():

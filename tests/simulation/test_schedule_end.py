@@ -1,5 +1,6 @@
 """A run ends when the user's schedule is done, and its rows have the true figures."""
 
+import re
 import tomllib
 
 import pytest
@@ -37,3 +38,11 @@ def test_a_chain_of_conditions_is_played_to_its_end_and_no_further(tmp_path):
 def test_a_short_schedule_gets_the_operations_that_a_verdict_needs(tmp_path, limit_s, least_s, most_s):
     results = play(tmp_path, Store(), [CRASH], limit_s, *SLOW).results
     assert results.valid is True and least_s <= results.tested["seconds"] <= most_s
+
+
+@pytest.mark.costly
+def test_a_line_that_waited_in_vain_names_only_the_time_that_was_played(tmp_path):
+    late = {"when": "ops acknowledged > 100000", "until": "120s", "fault": "pause", "for": 1}
+    results = play(tmp_path, Store(), [CRASH, late], None, *SLOW).results
+    (says,) = results.coverage["idle_lines"]
+    assert float(re.search(r"between 0 s and (.*) s", says)[1]) == pytest.approx(results.tested["seconds"], abs=1)
