@@ -16,7 +16,9 @@ from splitbrain.harness.core.decisions.system_files import FileTarget, has_toml_
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.secrets.masking import find_passwords
+from splitbrain.harness.core.secrets.password_syntax import find_stated_passwords
 from splitbrain.harness.core.settings.compose_option import has_project
+from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.settings.registry import ALLOW_CODE
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan, find_run_folder
@@ -73,9 +75,12 @@ def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
 
 def _list_lasting_defaults(cls: type[FileTarget]) -> dict[str, Any]:
     """Return the defaults that a run stores, so that it repeats the same mode after the file has changed. Passwords stay in the file."""
-    return {
-        name: option.default for name, option in cls.own_options.items() if not option.secret and not find_passwords(str(option.default))
-    }
+    return {name: option.default for name, option in cls.own_options.items() if not has_secret_default(option)}
+
+
+def has_secret_default(option: Option) -> bool:
+    """Return whether the default of a system file's option is a password, or has one in it."""
+    return option.secret or bool(find_passwords(str(option.default)) or find_stated_passwords(str(option.default)))
 
 
 def print_expectations(plan: Plan, names_workload: bool = True) -> None:

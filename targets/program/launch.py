@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Collection
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
@@ -29,9 +30,9 @@ class Launch(NamedTuple):
 PLAIN_LAUNCH = Launch()
 
 
-def split_arguments(text: str) -> tuple[str, ...]:
-    """Split the option `args` as a shell would. Raise UsageError if that fails, or if it has a password."""
-    if find_stated_passwords(text) or find_url_passwords(text) or find_passwords(text):
+def split_arguments(text: str, references: Collection[str] = ()) -> tuple[str, ...]:
+    """Split the option `args` as a shell would. Raise UsageError if that fails, or if it has a password that is none of `references`."""
+    if {*find_stated_passwords(text), *find_url_passwords(text), *find_passwords(text)}.difference(references):
         raise UsageError("the client's arguments have a password, which would be stored with the run", way_out=PASSWORD_HINT)
     try:
         return tuple(shlex.split(text))

@@ -10,14 +10,14 @@ from splitbrain.harness.core.decisions.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.settings.registry import list_registered
-from splitbrain.harness.steps.templates import StepError, fill_text
+from splitbrain.harness.steps.templates import StepError, fill_text, list_placeholders
 from splitbrain.harness.store.resolve import supports_workload
 from splitbrain.targets.program.client import ProgramClient, build_client_class, explain_uncounted_copies, try_behind_gate
 from splitbrain.targets.program.launch import Launch, split_arguments
 from splitbrain.targets.program.status import RoleClients, check_ready, explain_undeclared_primary, request_set_up
 from splitbrain.targets.system_file.described import DescribedSystem
 from splitbrain.targets.system_file.options import ARGUMENTS
-from splitbrain.targets.system_file.placeholders import look_up
+from splitbrain.targets.system_file.placeholders import OPTION, look_up
 from splitbrain.targets.system_file.ports import select_port
 from splitbrain.targets.system_file.runner import require_variables
 
@@ -39,7 +39,7 @@ class SystemWithProgram(DescribedSystem):
     def _prepare_command(self) -> tuple[str, Launch]:
         client, folder = self.file.client, self.path.parent
         assert client is not None
-        arguments = split_arguments(self.opt[ARGUMENTS])
+        arguments = split_arguments(self.opt[ARGUMENTS], self._list_secret_placeholders())
         try:
             require_variables(self.file, "client", client.check_use(arguments, self.own_options))
         except StepError as error:
@@ -47,6 +47,11 @@ class SystemWithProgram(DescribedSystem):
         fill = partial(fill_text, lookup=partial(look_up, self._runner.options))
         variables = tuple((name, fill(text)) for name, text in client.env.items())
         return client.locate(folder), Launch(tuple(map(fill, arguments)), str(folder), variables)
+
+    def _list_secret_placeholders(self) -> list[str]:
+        """Return the placeholders of the arguments whose values are masked, and never stored."""
+        secret_options = {OPTION + name for name, option in self.own_options.items() if option.secret}
+        return [f"{{{name}}}" for name in list_placeholders(self.opt[ARGUMENTS]) if name.startswith("env.") or name in secret_options]
 
     def get_program(self) -> str:
         return self._program

@@ -92,14 +92,20 @@ def _show_fault(cls: Any) -> int:
 
 
 def _show_target(name: str) -> int:
+    from splitbrain.harness.cli.system_files import has_secret_default
     from splitbrain.harness.cli.target_promises import format_promises
     from splitbrain.harness.core.decisions.system_files import FileTarget
     from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
     from splitbrain.harness.core.protocols.target import get_declared_options
+    from splitbrain.harness.core.secrets.masking import MASK
     from splitbrain.harness.store.resolve import list_supported_workloads
 
     cls = load_target_class(name)
-    code = _show_options(cls, "target", "-o", get_declared_options(cls))
+    options = dict(get_declared_options(cls))
+    for key, option in cls.own_options.items() if issubclass(cls, FileTarget) else ():
+        if has_secret_default(option) and option.default and not option.default.startswith("env:"):
+            options[key] = option._replace(default=MASK)
+    code = _show_options(cls, "target", "-o", options)
     print(f"\nworkloads: {', '.join(cls.workloads) or 'choose one with --workload'}")
     try:
         # A system file refuses all workloads but its own, and showing it must not start its program.

@@ -120,7 +120,24 @@ async def test_a_password_reaches_the_program_but_not_the_store(tmp_path, monkey
     assert SECRET not in str(UsageError(f"the program has printed {SECRET}"))
 
 
-@pytest.mark.parametrize("setting", [f"password={SECRET}", f"args=--password {SECRET}", f"args=db://ann:{SECRET}@host"])
+@pytest.mark.parametrize("argument", ["--password {env.PW}", "--password={options.password}", "db://ann:{env.PW}@host"])
+async def test_the_arguments_may_refer_to_a_password(tmp_path, monkeypatch, argument):
+    monkeypatch.setenv("PW", SECRET)
+    path = store(make_plan(describe_system(tmp_path, client=f'"./client {argument}"', **{"options.password": '"env:PW"'})))
+    assert SECRET not in Path(path).read_text()
+    assert SECRET in (await ask_what_it_got(make_plan(path)))["args"][-1]
+
+
+@pytest.mark.parametrize(("name", "default"), [("password", SECRET), ("flags", f"--password {SECRET}")])
+def test_a_password_in_a_default_is_neither_stored_nor_shown(tmp_path, capsys, name, default):
+    plan = make_plan(describe_system(tmp_path, **{f"options.{name}": json.dumps(default)}))
+    assert SECRET not in Path(store(plan)).read_text() + str(summarize_settings(plan))
+    assert main(["show", "db.toml"]) == 0 and SECRET not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "setting", [f"password={SECRET}", f"args=--password {SECRET}", f"args=db://ann:{SECRET}@host", "args=--password {options.reads}"]
+)
 def test_a_password_in_plain_text_is_refused(tmp_path, setting):
     with pytest.raises(UsageError, match="stored with the run") as refusal:
         make_plan(describe_system(tmp_path, **{"options.password": '""'}), setting)
