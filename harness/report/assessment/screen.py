@@ -15,7 +15,7 @@ from splitbrain.harness.core.verdicts.fix_steps import STEPS_LABEL
 from splitbrain.harness.report import summary
 from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.brief_findings import Depth, tell_briefly
-from splitbrain.harness.report.assessment.findings import ToldFinding, tell_findings
+from splitbrain.harness.report.assessment.findings import COST_LABEL, ToldFinding, tell_findings
 from splitbrain.harness.report.assessment.fitting import WARNING_LABEL, Screen, Slot, Text
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
@@ -95,6 +95,8 @@ class _Verdict:
         self._offer_findings(Depth.COST)
         self._offer_findings(Depth.EVIDENCE, lambda each: each.fails)
         self._offer_remarks(self._select(OPTIONAL))
+        for slot in self._select(["further fix"]):
+            screen.offer(slot, slot.whole)
         self._offer_findings(Depth.EVIDENCE)
         self._offer_remarks(self._select([NOT_TESTED]), lines=MAX_GAP_LINES)
 
@@ -125,10 +127,13 @@ class _Verdict:
             self._screen.offer(self._table, [(summary.TABLE_LABEL, "\n".join(lines))])
 
     def _add_remarks(self, section: int, parts: Iterable[Part]) -> list[Slot]:
-        """Return a slot for each sentence. The lines of one command, or of the file for --accept, share one."""
-        slots = []
+        """Return a slot for each sentence. The lines of one command, or of the file for --accept, share one. So do a fix and its cost."""
+        slots: list[Slot] = []
         for label, sentences in parts:
             lines = [escape_line(sentence) for sentence in sentences if sentence]
+            if label == COST_LABEL:
+                slots[-1].whole = [*slots[-1].whole, *((label, line) for line in lines)]
+                continue
             texts = ["\n".join(lines)] if lines and label in (STEPS_LABEL, remarks.ACCEPT_LABEL) else lines
             slots += [self._screen.add_slot(section, _name_remark(label), [(label, text)]) for text in texts]
         return slots
@@ -138,8 +143,8 @@ class _Verdict:
 
     def _offer_remarks(self, slots: Iterable[Slot], lines: int = MAX_REMARK_LINES) -> None:
         for slot in slots:
-            ((label, text),) = slot.whole
-            self._screen.offer(slot, slot.whole if label in UNBROKEN else [(label, self._screen.shorten(text, lines))])
+            label, text = slot.whole[0]
+            self._screen.offer(slot, [(label, text if label in UNBROKEN else self._screen.shorten(text, lines))])
 
     def _advise(self, results: Results) -> Iterator[str]:
         """Yield the next steps, the most important first."""
@@ -167,7 +172,7 @@ def _list_remarks(results: Results) -> Iterator[Part]:
         yield remarks.DOUBT_LABEL, remarks.list_main_doubts(results)
     yield from remarks.describe_scope(results, is_brief=True)
     yield from remarks.describe_alerts(results)
-    yield from (part for part in remarks.describe_advice(results) if part[0] in (*FOR_FIXES, *QUALIFIERS, *OPTIONAL))
+    yield from (part for part in remarks.describe_advice(results) if part[0] in (*FOR_FIXES, *QUALIFIERS, *OPTIONAL, COST_LABEL))
 
 
 def _advise_on_finding(finding: ToldFinding, results: Results) -> str:

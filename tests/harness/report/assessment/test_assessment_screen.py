@@ -240,3 +240,9 @@ def test_the_screen_names_real_gaps_first_and_only_counts_what_does_not_apply(pl
     assert "odd-member, proxy-restart (there is none)" in read_words("\n".join(report.format_summary()))
     results.assessed.not_played.append(Part("db", "clock-step", "", not_played="left out by --nemesis"))
     assert "odd-member" in make_report(results).format_run()  # the user may have named it
+
+
+def test_a_further_fix_comes_with_its_cost(played):
+    results = multiply(played, [1])
+    results.assessed.override = Override("fix.yaml", applied=["Set that too"], costs={"Set that too": "commits may then hang"})
+    assert re.search(r"further fix Set that too.* commits may then hang", read_words(make_report(results).format_run()))
