@@ -91,7 +91,8 @@ def select_only_system(project: ProjectReport, commands: Sequence[str]) -> Syste
 
 def explain_no_system(plan: Plan, project: ProjectReport, is_look: bool = False) -> SetupError:
     """Return the error for a project in which no system is known."""
-    others = f": {format_exclusions(project.beside.items())}" if project.beside else ""
+    beside = dict.fromkeys((project.name_by_service(name, plan), why) for name, why in project.beside.items())
+    others = f": {format_exclusions(beside)}" if beside else ""
     problem = f"no supported system was detected{others}"
     if plan.ssh:
         hint = "a run on ssh hosts needs none, since it starts its own servers: splitbrain run TARGET --ssh-hosts …"

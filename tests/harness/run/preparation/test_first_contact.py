@@ -10,8 +10,11 @@ import pytest
 from splitbrain import Container
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.experiments.assessment import parts
 from splitbrain.harness.run.preparation import database, survey
+from splitbrain.harness.run.preparation.selection import explain_no_system
+from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.system_file.file import read_system_file
 from tests.harness.gated_project import NODES, imitate_project
 from tests.targets.programs import write_program
@@ -77,3 +80,10 @@ def test_rows_count_lost_writes_through_a_program_whose_default_workload_cannot(
     Path("mydb.toml").write_text('port = 7000\nclient = "./client"\nworkload = "counter"\n')
     assert main(["run", "mydb.toml", "--compose", "shop"]) == 0
     assert len(assessments) == 1 and {workload for is_row, workload in workloads if is_row} == {"set"}
+
+
+def test_the_unknown_containers_of_a_copy_are_named_as_in_the_users_file():
+    unknown = [Container(name=f"sb-3fa2b1_{service}_1", service=service) for service in ("kv1", "kv2")]
+    project = survey.ProjectReport([], {each.name: "it runs mydb" for each in unknown}, unknown=unknown)
+    plan = Plan("", compose_files=["compose.yaml"], copy=Copy("3fa2b1", "sb-3fa2b1", "copy.yaml"))
+    assert explain_no_system(plan, project).seen.endswith("detected: kv1, kv2 (it runs mydb)")
