@@ -34,6 +34,9 @@ def _read_option(name: str, given: Any) -> Option:
     values = given if isinstance(given, list) else [given]
     if len(set(map(type, values))) != 1 or not all(map(_is_plain, values)):
         raise StepError(f"needs a text, a number, true or false for `options.{name}`, or a list of one of these kinds", HINT)
+    if is_secret_name(name) and not isinstance(given, str | bool):
+        hint = f'write options.{name} = "env:NAME"; or rename it, if it is no secret'
+        raise StepError(f"needs one text for `options.{name}`, since a run would store a number or a choice", hint)
     if isinstance(given, list):
         return Option(given[0], "", tuple(given))
     return Option(given, "", secret=isinstance(given, str) and is_secret_name(name))

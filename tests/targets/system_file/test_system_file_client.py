@@ -149,6 +149,8 @@ def test_a_password_in_plain_text_is_refused(tmp_path, setting):
     [
         ({"write": "{ http = 'PUT /{key} {value}', ok = 200 }"}, "both `client` and `write`"),
         ({"port": None}, "no `port`"),
+        ({"options.password": "123456"}, "one text"),
+        ({"options.password": '["first", "second"]'}, "one text"),
         ({"client": "7"}, "neither a command"),
         ({"client": '""'}, "neither a command"),
         ({"client": '"./client | tee log"'}, "no shell"),
