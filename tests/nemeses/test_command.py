@@ -117,7 +117,7 @@ async def test_failed_command_is_reported_and_still_recorded_for_replay():
     assert (done.type, done.error) == ("fail", "exit code 1 in n2; last output: *** is wrong")
     invocation.index, done.index = 4, 5
     (line,) = tomllib.loads(record_schedule([invocation, done], 0, FAULTS))["line"]
-    assert line == {"at": "1s", "fault": "command", "target": ["n2"], "run": "promote"}
+    assert line == {"name": "go", "at": "1s", "fault": "command", "target": ["n2"], "run": "promote"}
 
 
 async def test_end_of_run_cancels_a_command():
