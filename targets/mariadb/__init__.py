@@ -28,6 +28,7 @@ from splitbrain.harness.core.settings.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
+from splitbrain.targets.joint_search import search_jointly
 from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
@@ -235,7 +236,7 @@ class Mariadb(SqlDatabase):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has everything that the writable nodes had when they were queried, else what it lacks."""
-        primaries = await topology.find_primaries(access.site, self.opt)
+        primaries = await search_jointly(topology.find_primaries, access.site, self.opt)
         return await find_lag(access, primaries) if primaries else "no node accepts writes"
 
     async def primaries(self, site: Site) -> Leaders:

@@ -15,6 +15,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, filter_servers, opening
+from splitbrain.targets.joint_search import search_jointly
 from splitbrain.targets.mongodb.connection import ARBITER, PORT, PRIMARY, ROUTER, SECONDARY, STANDALONE, Member, MongoConnection
 
 ROLE_TIMEOUT_S = 1.0  # short, because paused or partitioned nodes do not answer
@@ -107,7 +108,7 @@ def explain_not_ready(server: Member) -> str | None:
 async def find_lag(access: Access) -> str | None:
     """Return None if the node has applied everything that the primary has written so far, else what it lacks."""
     server = await describe_server(access)
-    primaries = await find_primaries(access.site, access.options, server.set_name)
+    primaries = await search_jointly(find_primaries, access.site, access.options, server.set_name)
     if not primaries:
         return "no node is the primary"
     if access.node == primaries[0]:

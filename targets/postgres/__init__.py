@@ -35,6 +35,7 @@ from splitbrain.targets.database import (
     build_snapshot_option,
     serving_nodes,
 )
+from splitbrain.targets.joint_search import search_jointly
 from splitbrain.targets.postgres import (
     chores,
     detect,
@@ -236,7 +237,7 @@ class Postgres(SqlDatabase):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has replayed everything that the primary has written so far, else its lag."""
-        timelines = await topology.read_primary_timelines(access.site, self.opt)
+        timelines = await search_jointly(topology.read_primary_timelines, access.site, self.opt)
         if not timelines:
             return "no node is the primary"
         if access.node in timelines:

@@ -37,6 +37,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     serving_nodes,
 )
+from splitbrain.targets.joint_search import search_jointly
 from splitbrain.targets.redis import chores, detect, fixes, full_disk, original_settings, standing_risks, start, topology
 from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
@@ -279,7 +280,7 @@ class Redis(Database):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has all of its primary's data, else the reason."""
-        primaries = await topology.find_primaries(access.site, self.opt)
+        primaries = await search_jointly(topology.find_primaries, access.site, self.opt)
         clustered = self.opt["topology"] == "cluster"
         if len(primaries) != 1 and self.opt["topology"] != "single" and not clustered:
             return f"{len(primaries)} nodes claim to be the primary"

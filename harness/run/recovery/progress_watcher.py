@@ -120,15 +120,17 @@ class ProgressWatcher:
             return False
 
         async def has_caught_up(node: str) -> bool:
-            # A former primary may look current just because it has more data than its successor. It is not ready, though.
-            if await probe_node(self._running, node, PROBE_TIMEOUT_S) is not None:
-                return False
             try:  # under load, a healthy replica is often a moment behind
                 return (await wait_until_in_sync(target, [access(node)], PROBE_EVERY_S, lambda _: None)).ended == IN_SYNC
             except UsageError:  # the final phase reports this bug in the hook
                 return False
 
-        answers = await asyncio.gather(*map(has_caught_up, list_serving_nodes(target, cluster)))
+        # A former primary may look current just because it has more data than its successor. It is not ready, though.
+        nodes = list_serving_nodes(target, cluster)
+        problems = await asyncio.gather(*(probe_node(self._running, node, PROBE_TIMEOUT_S) for node in nodes))
+        if any(problem is not None for problem in problems):
+            return False
+        answers = await asyncio.gather(*map(has_caught_up, nodes))  # all at once, so that they can share the search for the primary
         return all(answers) and period is self._period and self._may_have_recovered()
 
     def _may_have_recovered(self) -> bool:
