@@ -77,7 +77,6 @@ nav:
       - guides/write-a-target.md
       - extending/index.md
       - guides/compose.md
-      - guides/connection-urls.md
   - Other jobs:
       - guides/applications.md
       - guides/check-a-history.md
@@ -88,8 +87,6 @@ nav:
   - Formats:
       - reference/schedules.md
       - reference/system-files.md
-      - guides/any-language.md
-      - reference/results.md
       - concepts/consistency.md
       - reference/release-notes.md
   - Reference:

@@ -153,7 +153,7 @@ def describe_untrusted(name: str, options: Mapping[str, Any], reason: str = "") 
 def get_tls_hint(options: Mapping[str, Any]) -> str:
     """Return how to switch TLS off if the options use it, and otherwise how to switch it on."""
     if is_by_url(options):
-        return "check the port, and the URL's scheme and TLS parameters (docs/guides/connection-urls.md)"
+        return "check the port, and the URL's scheme and TLS parameters (docs/guides/compose.md#a-url)"
     return "omit the options tls, cert, key and ca" if uses_tls(options) else "add -o tls=true"
 
 

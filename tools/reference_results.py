@@ -21,7 +21,7 @@ def _format_field(name: str, schema: object) -> str:
 def format_result_fields() -> Iterator[str]:
     """Yield the blocks of the page."""
     yield "# Fields of results.json"
-    yield "[results.json](results.md) is one `Results` record. [The schema](../results.schema.json) has the types."
+    yield "Each run stores its verdict as one `Results` record. [The schema](../results.schema.json) has the types."
     yield read_introduction("result-fields.md")
     for name, record in json.loads(format_schema())["$defs"].items():
         fields = [_format_field(field, schema) for field, schema in record["properties"].items()]

@@ -1,6 +1,6 @@
 """results.json: the results of a check, also printed by `--json`. Runs and files have the same schema.
 
-Scripts and CI read this, so its fields are stable; they are documented in docs/reference/results.md.
+Scripts and CI read this, so its fields are stable; they are documented in docs/reference/result-fields.md.
 """
 
 from __future__ import annotations

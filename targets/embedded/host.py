@@ -1,7 +1,7 @@
 """The node's side of the target `embedded`: opens the user's store, and performs the clients' operations on it.
 
 This file runs alone, in the store's interpreter, so it uses only the standard library of Python 3.9. One thread makes one call at a time.
-Requests and answers are JSON lines, as in docs/guides/any-language.md.
+Requests and answers are JSON lines, as in docs/guides/any-system.md#the-protocol.
 
 Workloads deal in small numbers, which fit into one sector and so cannot be torn. So each is stored as a record of several sectors that can
 be verified by itself: `KEY|PART|PARTS|PAYLOAD|SIZE|` and then a filler that is a hash of this header. A batch has one record for each part.

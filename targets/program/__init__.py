@@ -58,7 +58,7 @@ class Program(Target):
         if self._client is None:
             if not self.opt["client"]:
                 raise UsageError(
-                    "no client program was given", way_out="add --client ./client; docs/guides/any-language.md describes the protocol"
+                    "no client program was given", way_out="add --client ./client; docs/guides/any-system.md describes the protocol"
                 )
             if not self.opt["port"]:
                 raise UsageError("the system's port was not given", way_out="add -o port=PORT, such as -o port=6379")

@@ -1,7 +1,7 @@
 """Talks to a client program: one request per line on its stdin, and one answer per line on its stdout.
 
 Most distributed systems and their client libraries are not written in Python. Each client runs its own copy of the program, with one
-request at a time (see docs/guides/any-language.md). The answer `fail` guarantees that nothing happened. After anything else but
+request at a time (see docs/guides/any-system.md). The answer `fail` guarantees that nothing happened. After anything else but
 `ok` the outcome is unknown, including a program that exits, hangs or writes something else.
 """
 
@@ -35,7 +35,7 @@ SET_UP = "setup"  # likewise
 WORKLOAD_OPTIONS = "workload_options"  # likewise this field of `open`
 EXTRAS = (*STATUS_REQUESTS, SET_UP, WORKLOAD_OPTIONS)
 DESCRIBE_REQUEST = '{"id":1,"do":"describe"}'
-DOCS_PAGE = "docs/guides/any-language.md"
+DOCS_PAGE = "docs/guides/any-system.md"
 
 
 class _StartingProgram:

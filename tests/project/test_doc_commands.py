@@ -40,7 +40,7 @@ TUTORIAL = DOCS / "getting-started.md"
 SECTIONS = ("guides", "extending", "systems", "concepts")
 PAGES = [*READMES, DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
 # Pages whose sections need nothing from each other, and would take too long as one test.
-RUN_BY_SECTION = [DOCS / name for name in ("systems/index.md", "guides/applications.md", "guides/schedules.md", "guides/search.md")]
+RUN_BY_SECTION = [DOCS / "systems/index.md", *(DOCS / f"guides/{name}.md" for name in ("applications", "compose", "schedules", "search"))]
 # Commands that install packages or would run this test again: the file that covers each, and the text that shows it.
 RUN_ELSEWHERE = {
     "./dev demo": (".ci/run", ".ci/readme.py clone"),
@@ -50,7 +50,7 @@ RUN_ELSEWHERE = {
 # Why a command outside a command block cannot be run, by a pattern that finds it.
 REASONS_NOT_TO_RUN = {
     r"(?<![\w$-])(RUN|TARGET|WORKLOAD|PROJECT|HOSTS?|URL|PRIMARY_URL|FILE|OWNER)\b": "it has a placeholder for the reader to fill in",
-    r"@db\.example/": "it needs the reader's server; connection-urls.md runs one on loopback",
+    r"@db\.example/": "it needs the reader's server; compose.md runs one on loopback",
     r"--context kind-dev|^kind |^minikube ": "kind and minikube need a registry; test_kubernetes_attach.py uses the lab instead",
     r"^docker rmi ": "it would remove the images that other tests use",
     r"^docker (build|run) |^export SPLITBRAIN_AGENT_IMAGE=": "the image's base comes from a registry",

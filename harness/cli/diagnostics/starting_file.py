@@ -41,7 +41,7 @@ HTTP_STEPS = (
     *(f"# {step}" for step in COMMAND_STEPS),
 )
 SERVERS_WITHOUT_HTTP = {program: store for program, store in STORE_OF_PROGRAM.items() if store.port}
-FILE_GUIDE, PROGRAM_GUIDE = "docs/guides/any-system.md", "docs/guides/any-language.md"
+FILE_GUIDE, PROGRAM_GUIDE = "docs/guides/any-system.md", "docs/guides/any-system.md#use-a-client-program"
 ADDRESS_ADVICE = "It must connect only to the addresses that it is given: in a copy, one that a server advertises may be the original's."
 
 

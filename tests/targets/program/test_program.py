@@ -262,7 +262,7 @@ def test_client_check_covers_every_supported_method():
 
 
 def test_docs_list_every_method_and_its_workloads():
-    lines = (TOP / "docs" / "guides/any-language.md").read_text().splitlines()
+    lines = (TOP / "docs" / "guides/any-system.md").read_text().splitlines()
     rows = [re.split(r" *\| *", line)[1:-1] for line in lines if line.startswith("| `")]
     page = {row[0].strip("`"): row for row in rows if len(row) == 4}
     assert page.keys() == CALLS.keys()
