@@ -1,12 +1,16 @@
-"""Reads --client: a program, or a command line."""
+"""Reads --client, which is a program or a command line, and seals the arguments of a client program in a plan."""
 
 from __future__ import annotations
 
 import os.path
 import shlex
 import shutil
+from pathlib import Path
 
+from splitbrain.harness.core.decisions.behind import may_be_application
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, seal_arguments
+from splitbrain.harness.store.plan import Plan
 
 
 def read_client_option(text: str) -> dict[str, str]:
@@ -19,4 +23,11 @@ def read_client_option(text: str) -> dict[str, str]:
         return {"client": os.path.abspath(text)}
     program, *arguments = words
     is_on_path = "/" not in program and not os.path.isfile(program) and shutil.which(program) is not None
-    return {"client": program if is_on_path else os.path.abspath(program), "args": shlex.join(arguments)}
+    return {"client": program if is_on_path else os.path.abspath(program), ARGUMENTS: shlex.join(arguments)}
+
+
+def seal_client_arguments(plan: Plan) -> None:
+    """Seal the values in the arguments of the plan's client program. A foreign plan must have had its consent, which shows them."""
+    if may_be_application(plan.target) and (arguments := plan.target_options.get(ARGUMENTS)):
+        folder = Path(plan.target).parent  # that of a system file, or else the current one
+        plan.target_options = plan.target_options | {ARGUMENTS: seal_arguments(str(arguments), folder)}

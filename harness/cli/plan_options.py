@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.jobs.case import MAX_NODES, Budget
-from splitbrain.harness.cli.client_option import read_client_option
+from splitbrain.harness.cli.client_option import read_client_option, seal_client_arguments
 from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan
 from splitbrain.harness.cli.default_faults import separate_exclusions
@@ -68,6 +68,7 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     if is_system_file(target):
         check_origin(target, bool(options.get("allow_code")))
         apply_file_defaults(plan, explicit)
+    seal_client_arguments(plan)
     if plan.urls:
         complete_url_plan(plan, explicit, from_file=replay is not None)
     elif unused := sorted(explicit & {"max_connections", "max_traffic"}):

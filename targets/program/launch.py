@@ -8,8 +8,9 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.secrets.masking import find_passwords, find_url_passwords
+from splitbrain.harness.core.secrets.masking import MASK, find_passwords, find_url_passwords
 from splitbrain.harness.core.secrets.password_syntax import find_stated_passwords
+from splitbrain.harness.core.settings.client_arguments import open_arguments
 
 PASSWORD_HINT = 'let the program read a variable, or give it an option in a system file: options.password = "env:NAME"'
 
@@ -31,10 +32,11 @@ PLAIN_LAUNCH = Launch()
 
 
 def split_arguments(text: str, references: Collection[str] = ()) -> tuple[str, ...]:
-    """Split the option `args` as a shell would. Raise UsageError if that fails, or if it has a password that is none of `references`."""
-    if {*find_stated_passwords(text), *find_url_passwords(text), *find_passwords(text)}.difference(references):
+    """Return the words of the option `args`. Raise UsageError if that fails, or if it states a password that is none of `references`."""
+    words = open_arguments(text)
+    if any(word.endswith(MASK) for word in words):
+        raise UsageError(f"the client's arguments have {MASK}, which stands for a value that is not shown", way_out="write that value")
+    command = shlex.join(words)
+    if {*find_stated_passwords(command), *find_url_passwords(command), *find_passwords(command)}.difference(references):
         raise UsageError("the client's arguments have a password, which would be stored with the run", way_out=PASSWORD_HINT)
-    try:
-        return tuple(shlex.split(text))
-    except ValueError as error:
-        raise UsageError("the client's arguments have a quote that is not closed", way_out="close it") from error
+    return tuple(words)

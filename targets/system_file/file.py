@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS
 from splitbrain.harness.core.settings.durations import AssumedSeconds, parse_seconds
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.settings.registry import find, list_registered
@@ -22,7 +23,7 @@ from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.system_file.client_command import ClientCommand, read_client
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.item_defaults import add_defaults
-from splitbrain.targets.system_file.options import ARGUMENTS, check_option_names, read_options
+from splitbrain.targets.system_file.options import check_option_names, read_options
 from splitbrain.targets.system_file.ports import EVERY_NODE, Ports, read_ports
 from splitbrain.targets.system_file.saved_values import check_saved_names
 from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_step, read_texts

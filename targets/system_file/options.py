@@ -10,13 +10,13 @@ from typing import Any
 from splitbrain.harness.core.decisions.behind import DATABASE_OPTION, SHARED_OPTIONS
 from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.core.secrets.password_syntax import is_secret_name
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS
 from splitbrain.harness.core.settings.env_options import resolve_secrets
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.steps.templates import StepError, shorten_value
 from splitbrain.targets.system_file.placeholders import OPTION
 from splitbrain.targets.system_file.steps import get_typed
 
-ARGUMENTS = "args"  # the option with the arguments of a client program
 RESERVED_NAMES = (*SHARED_OPTIONS, DATABASE_OPTION, ARGUMENTS)
 HINT = 'write its default, or its choices with the default first: options.reads = ["leader", "local"]'
 

@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.decisions.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, open_arguments
 from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.steps.templates import StepError, fill_text, list_placeholders
 from splitbrain.harness.store.resolve import supports_workload
@@ -16,7 +17,6 @@ from splitbrain.targets.program.client import ProgramClient, build_client_class,
 from splitbrain.targets.program.launch import Launch, split_arguments
 from splitbrain.targets.program.status import RoleClients, check_ready, explain_undeclared_primary, request_set_up
 from splitbrain.targets.system_file.described import DescribedSystem
-from splitbrain.targets.system_file.options import ARGUMENTS
 from splitbrain.targets.system_file.placeholders import OPTION, look_up
 from splitbrain.targets.system_file.ports import select_port
 from splitbrain.targets.system_file.runner import require_variables
@@ -51,7 +51,8 @@ class SystemWithProgram(DescribedSystem):
     def _list_secret_placeholders(self) -> list[str]:
         """Return the placeholders of the arguments whose values are masked, and never stored."""
         secret_options = {OPTION + name for name, option in self.own_options.items() if option.secret}
-        return [f"{{{name}}}" for name in list_placeholders(self.opt[ARGUMENTS]) if name.startswith("env.") or name in secret_options]
+        names = list_placeholders(" ".join(open_arguments(self.opt[ARGUMENTS])))
+        return [f"{{{name}}}" for name in names if name.startswith("env.") or name in secret_options]
 
     def get_program(self) -> str:
         return self._program

@@ -19,6 +19,7 @@ from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.secrets.masking import mask_option
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, hide_seals
 from splitbrain.harness.core.settings.registry import find
 from splitbrain.harness.core.verdicts.verdict import Known
 from splitbrain.harness.store.plan import Plan
@@ -204,6 +205,8 @@ def summarize_settings(plan: Plan) -> dict[str, Any]:
         if value not in ("", None) and not str(value).startswith("env:") and str(value) != _get_option_default(plan.target, name)
     }
     path, options = Path(plan.target), mask_option(options_set)
+    if ARGUMENTS in options:
+        options[ARGUMENTS] = hide_seals(str(options[ARGUMENTS]))
     target = path.stem if has_toml_suffix(plan.target) else path.name
     urls = {"urls": list(plan.attach.urls)} if plan.urls else {}
     return {"target": target, "workload": plan.workload, "nodes": plan.nodes, "options": options, "seconds": plan.time_limit, **urls}

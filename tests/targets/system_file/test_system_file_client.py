@@ -1,6 +1,7 @@
 """A system file that names a client program and declares options, and a run that repeats their values."""
 
 import json
+import shlex
 import sys
 from pathlib import Path
 
@@ -96,11 +97,61 @@ async def test_a_stored_run_repeats_its_mode_after_the_file_has_changed(tmp_path
     assert (tested["target"], tested["options"]["reads"]) == ("db", reads)
 
 
-async def test_a_client_on_the_command_line_has_arguments_that_are_stored(tmp_path):
+async def test_a_client_on_the_command_line_has_arguments_that_are_repeated(tmp_path):
     write_program(tmp_path, text=PROGRAM)
     path = store(make_plan("", "port=80", client="./client --reads 'the local copy'"))
     got = await ask_what_it_got(make_plan(path))
     assert got["args"] == ["--reads", "the local copy"] and "options" not in got
+
+
+def make_plan_with_arguments(folder, source, arguments):
+    if source == "file":
+        return make_plan(describe_system(folder, client=json.dumps(f"./client {arguments}")))
+    if source == "option":
+        return make_plan(describe_system(folder), f"args={arguments}")
+    write_program(folder, text=PROGRAM)
+    return make_plan("", "port=80", client=f"./client {arguments}")
+
+
+@pytest.mark.parametrize("source", ["file", "option", "--client"])
+@pytest.mark.parametrize("arguments", ["-p hunter", "-phunter", "--pin=hunter", "hunter", "--login 'ann hunter'", "-- --hunter2"])
+async def test_no_value_of_an_argument_is_written_anywhere_yet_the_run_repeats(tmp_path, monkeypatch, source, arguments):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    plan = make_plan_with_arguments(tmp_path, source, arguments)
+    path = store(plan)
+    written = [file.read_bytes() for folder in ("store", "state") for file in Path(folder).rglob("*") if file.is_file()]
+    assert b"hunter" not in b"".join(written) and "hunter" not in f"{plan} {summarize_settings(plan)}"
+    repeated = make_plan(path)
+    assert repeated.target_options["args"] == plan.target_options["args"]
+    assert (await ask_what_it_got(repeated))["args"] == shlex.split(arguments)
+
+
+def test_elsewhere_a_run_asks_for_the_values_of_its_arguments(tmp_path, monkeypatch):
+    path = store(make_plan_with_arguments(tmp_path, "file", "-p hunter"))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "another user"))
+    with pytest.raises(UsageError, match="only the user and machine") as refusal:
+        make_target(make_plan(path, allow_code=True))
+    assert "-o 'args=-p ***'" in refusal.value.way_out
+    with pytest.raises(UsageError, match="stands for a value"):
+        make_target(make_plan(path, "args=-p ***", allow_code=True))
+    make_target(make_plan(path, "args=-p hunter", allow_code=True))
+
+
+async def test_names_paths_and_placeholders_repeat_anywhere(tmp_path, monkeypatch):
+    path = store(make_plan_with_arguments(tmp_path, "file", "-v --read-mode={options.reads} ./client"))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "another user"))
+    assert (await ask_what_it_got(make_plan(path, allow_code=True)))["args"] == ["-v", "--read-mode=leader", "./client"]
+
+
+def test_an_argument_that_the_program_prints_is_masked(tmp_path):
+    make_target(make_plan_with_arguments(tmp_path, "--client", "-p x7Kq92mZp --reads local"))
+    assert str(UsageError("bad login x7Kq92mZp for local reads")).startswith("bad login *** for local reads")
+
+
+@pytest.mark.parametrize("damaged", ["A" * 43, "A" * 45])
+def test_a_damaged_seal_is_refused(tmp_path, damaged):
+    with pytest.raises(UsageError, match="only the user and machine"):
+        make_plan_with_arguments(tmp_path, "option", f"-p sealed:{damaged}")
 
 
 def test_the_arguments_of_a_foreign_run_need_consent(tmp_path, capsys):
