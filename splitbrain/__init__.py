@@ -178,7 +178,7 @@ _EXPORTS = {
         "name service image command processes ports env files networks volumes state health has_restart_policy no_restart on_restart "
         "sidecars logs started calls host_names data_folders hides_files names_data_by_host mounts mount_sources health_watcher "
         "memory_limit has_fixed_address secrets open_data_files process words filled split",
-        internal="generated_host_name host_places uninspected_sharers database_files first_process health_command",
+        internal="generated_host_name host_places uninspected_sharers database_files first_process health_command called_ports",
     ),
     "Definite": _Export("splitbrain.harness.core.errors", "ext"),
     "Embedded": _Export("splitbrain.targets.embedded", "choose_sweep_load classify_op count_spare_bytes pad_next_write describe_load"),

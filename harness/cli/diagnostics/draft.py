@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
+from splitbrain.harness.cli.diagnostics.client_ports import rank_client_ports
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
 
@@ -162,14 +163,15 @@ def render_draft(containers: Iterable[Container]) -> str:
         message = "no container of an unknown system listens on a port, so there is nothing to write a target for"
         raise UsageError(message, way_out="`splitbrain look` without --write lists the detected systems and the other containers")
     program = Counter(program for program, _ in listening).most_common(1)[0][0]
-    container = next(each for each_program, each in listening if each_program == program)
+    members = [each for each_program, each in listening if each_program == program]
+    container = members[0]
     words = re.findall(r"[A-Za-z0-9]+", program) or ["system"]
     name = "".join(word.capitalize() for word in words)
     name = name if name[0].isalpha() and name not in RESERVED_NAMES else f"System{name}"
     # Only the names of variables are written, never their values.
     users, passwords = ([*filter(kind.fullmatch, container.env)][:MAX_LOGIN_VARIABLES] for kind in (USER_VARIABLE, PASSWORD_VARIABLE))
     names = {"name": name, "lower": "_".join(words).lower(), "scheme": name.lower(), "program": program}
-    return DRAFT_TEMPLATE.format(**names, port=container.ports[0], users=users, passwords=passwords)
+    return DRAFT_TEMPLATE.format(**names, port=rank_client_ports(container, members)[0], users=users, passwords=passwords)
 
 
 def write_draft(path: Path, containers: Iterable[Container]) -> None:

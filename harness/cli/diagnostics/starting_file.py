@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.cli.diagnostics.client_ports import find_peer_ports, rank_client_ports
 from splitbrain.harness.cli.diagnostics.draft import write_new_file
 from splitbrain.harness.cli.system_files import is_system_file
 from splitbrain.harness.clusters.survey.entry_points import find_entry_program
@@ -25,7 +26,6 @@ from splitbrain.harness.run.preparation.selection import UnknownSystemError
 LAUNCHERS = frozenset({*SHELLS, *INIT_PROGRAMS, "sleep"})
 # These run somebody else's program, so their names say nothing about the system.
 RUNTIME = re.compile(r"beam(\.smp)?|epmd|erl_child_setup|java|node|dotnet|(python|ruby|php)[\d.]*")
-PEER_PORTS = frozenset({22, 4369, 25672})  # SSH, Erlang's port mapper, and RabbitMQ's port for Erlang nodes
 COMMAND_STEPS = (
     "write = { run = 'CLIENT put {key} {value}', ok = 0 }",
     "read = { run = 'CLIENT get {key}', ok = 0, missing = { exit = 1, text = 'not found' } }",
@@ -135,13 +135,17 @@ def _list_broker_lines(broker: KnownStore) -> list[str]:
 
 
 def _format_port(members: Sequence[Container]) -> str:
-    """Return the line with the lowest port that may serve clients: one for all, or one for each if they share none."""
-    candidates = {each.service or each.name: set(each.ports) - PEER_PORTS or set(each.ports) for each in members}
-    if not (shared := set.intersection(*candidates.values())):
-        entries = (f"{json.dumps(name)} = {min(ports)}" for name, ports in sorted(candidates.items()))
-        return f"port = {{ {', '.join(entries)} }}"
-    port, *others = sorted(shared)
-    return f"port = {port}" + (f"  # also open: {', '.join(map(str, others))}" if others else "")
+    """Return the line with the port that most likely serves clients: one for all, or one for each if they share none."""
+    candidates = {each.service or each.name: rank_client_ports(each, members) for each in members}
+    first, *others = candidates.values()
+    if shared := [port for port in first if all(port in ports for ports in others)]:
+        value, chosen = str(shared[0]), {shared[0]}
+    else:
+        entries = (f"{json.dumps(name)} = {ports[0]}" for name, ports in sorted(candidates.items()))
+        value, chosen = f"{{ {', '.join(entries)} }}", {ports[0] for ports in candidates.values()}
+    remarks = {"also open:": shared[1:], "the nodes connect to each other at": sorted(find_peer_ports(members) - chosen)}
+    comment = "; ".join(f"{words} {', '.join(map(str, ports))}" for words, ports in remarks.items() if ports)
+    return f"port = {value}" + (f"  # {comment}" if comment else "")
 
 
 def _name_system(program: str, container: Container) -> str:

@@ -26,6 +26,12 @@ def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: 
     return [node for node in tables if node in apart and node in reached]
 
 
+def find_called_ports(table: str, callers: Collection[str]) -> tuple[int, ...]:
+    """Return the listening ports at which one of these addresses has an open connection."""
+    called = {each.own[1] for each in parse_sockets(table) if each.state == ESTABLISHED and each.peer[0] in callers}
+    return tuple(port for port in parse_listening_ports(table) if port in called)
+
+
 def trace_calls(tables: Mapping[str, str], owners: Mapping[str, str]) -> dict[str, set[str]]:
     """Return node -> the nodes that it connects to, given the arguments of `trace_backends`."""
     calls: dict[str, set[str]] = {node: set() for node in tables}

@@ -64,6 +64,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     has_fixed_address  its configuration sets its address on every network; only Docker tells this
     first_process  the argv of its PID 1, unless it shares another's processes; only Docker tells this
     health_command  the command of its health check, with the shell that runs it; only Docker tells this
+    called_ports  another container's name -> those of its own `ports` to which that is connected; only Docker tells this
     """
 
     name: str
@@ -102,6 +103,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     database_files: tuple[str, ...] = ()
     first_process: tuple[str, ...] = ()
     health_command: tuple[str, ...] = ()
+    called_ports: Mapping[str, tuple[int, ...]] = {}
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from splitbrain.harness.cli.diagnostics.starting_file import format_starting_file
@@ -170,6 +171,23 @@ def test_the_starting_file_is_a_system_file(tmp_path):
     assert (file.services, file.port) == (["a", "b"], 7000)
     assert "Then run: splitbrain run mydb.toml --compose p" in lines
     assert load_target(tmp_path, port=7000).recognise(proxy) is None
+
+
+@pytest.mark.parametrize(
+    ("ports", "facts", "expected"),
+    [
+        ([(4321, 8000)] * 2, {"called_ports": {"db0": (4321,)}}, {8000}),
+        ([(4321, 8000), (4321, 8001)], {"called_ports": {"db0": (4321,)}}, {8000, 8001}),
+        ([(4321, 8000)] * 2, {"called_ports": {"web": (4321,)}}, {4321}),
+        ([(4321,)] * 2, {"called_ports": {"db0": (4321,)}}, {4321}),
+        ([(4321, 8000)], {"health_command": ("curl", "localhost:8000/status")}, {8000}),
+    ],
+)
+def test_the_starting_file_names_the_port_of_clients_and_not_of_peers(tmp_path, ports, facts, expected):
+    nodes = [Container(name=f"db{n}", processes=(("mydb",),), ports=each) for n, each in enumerate(ports)]
+    nodes[-1] = msgspec.structs.replace(nodes[-1], **facts)
+    (tmp_path / "mydb.toml").write_text("\n".join(line for line in format_starting_file(nodes, REQUEST) if line.startswith("  ")))
+    assert set(read_system_file(tmp_path / "mydb.toml").ports.values()) == expected
 
 
 @pytest.mark.parametrize("ports", [(5984, 5984), (8001, 8002)])

@@ -23,7 +23,7 @@ from splitbrain.harness.clusters.attached.facts import (
     add_named_files,
 )
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
-from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
+from splitbrain.harness.clusters.attached.sockets import find_called_ports, parse_listening_ports, trace_calls
 from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.engine.health_checks import get_health_command
 from splitbrain.harness.clusters.docker.engine.helper import run_once
@@ -58,8 +58,11 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node], with_data: bool = 
         facts[node.name] = add_named_files(each, read, inspections[node.name]["Config"].get("WorkingDir") or "/")
     owners = {address: name for name, container in facts.items() for address in container.networks.values() if address}
     # A container without an address has another's socket table.
-    for name, called in trace_calls({name: tables[name] for name in owners.values()}, owners).items():
-        facts[name] = msgspec.structs.replace(facts[name], calls=tuple(sorted(facts[peer].name for peer in called)))
+    calls = trace_calls({name: tables[name] for name in owners.values()}, owners)
+    for name, called in calls.items():
+        callers = [facts[peer] for peer in calls if name in calls[peer] and peer != name]
+        ports = {caller.name: find_called_ports(tables[name], caller.networks.values()) for caller in callers}
+        facts[name] = msgspec.structs.replace(facts[name], calls=tuple(sorted(facts[peer].name for peer in called)), called_ports=ports)
     return _add_data_facts(engine, facts, inspections, processes_by_node) if with_data else facts
 
 

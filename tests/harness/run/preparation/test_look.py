@@ -11,7 +11,7 @@ from docker.errors import APIError
 from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.cli.diagnostics.draft import write_draft
 from splitbrain.harness.clusters.attached.facts import _read_file_variables
-from splitbrain.harness.clusters.attached.sockets import parse_listening_ports
+from splitbrain.harness.clusters.attached.sockets import find_called_ports, parse_listening_ports
 from splitbrain.harness.clusters.docker.facts.facts import read_small_file
 from splitbrain.harness.clusters.survey.detection import (
     adopt_instance_options,
@@ -235,6 +235,13 @@ def test_listening_ports_exclude_loopback():
     rows = ["0100007F:1F90 00000000:0000 0A", "00000000:18EB 00000000:0000 0A", "020014AC:18EB 030014AC:A0F2 01"]
     rows += [f"{address}:1F91 {'0' * 32}:0000 0A" for address in (f"{'0' * 24}01000000", f"{'0' * 16}FFFF00000100007F")]  # ::1, and Java's
     assert parse_listening_ports("\n".join(f"   {i}: {row} rest" for i, row in enumerate(rows))) == (6379,)
+
+
+def test_only_an_open_connection_from_the_caller_makes_a_port_called():
+    rows = [f"00000000:{port:04X} 00000000:0000 0A" for port in (7000, 8000, 9000)]
+    rows += ["020014AC:1B58 030014AC:A0F2 01", "020014AC:1F40 030014AC:A0F3 06", "020014AC:2328 010014AC:A0F4 01"]
+    rows += ["020014AC:A0F5 030014AC:1F40 01"]  # its own call
+    assert find_called_ports("\n".join(f"   {i}: {row} rest" for i, row in enumerate(rows)), ["172.20.0.3"]) == (7000,)
 
 
 def test_secret_is_read_from_its_file_variable():
