@@ -16,7 +16,7 @@ from splitbrain.harness.report.summary import OTHERS_LABEL as OTHERS_LABEL
 from splitbrain.harness.report.summary import SCHEDULE_LABEL, TERMINAL_COLUMNS, WIDTH, wrap_paragraph
 
 MAX_LINES = 16
-SCREEN_LINES = 50
+SCREEN_LINES, SCREEN_COLUMNS = 50, 100
 WARNINGS_LABEL = "warnings"
 LIST_LABELS = (OTHERS_LABEL, WARNINGS_LABEL, REST_LABEL)  # these have one paragraph for each finding or reason
 MAX_LISTED = 4

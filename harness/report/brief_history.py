@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report import summary
-from splitbrain.harness.report.brief import MAX_LINES, SCREEN_LINES, count_rows, format_brief
+from splitbrain.harness.report.brief import MAX_LINES, SCREEN_COLUMNS, SCREEN_LINES, count_rows, format_brief
 from splitbrain.harness.report.cause import describe_brief_cause
 from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes
@@ -67,9 +67,8 @@ def _add_schedule_table(parts: list[tuple[str, str]], results: Results) -> list[
         above = 1 + sum(label in (DETAIL_LABEL, REST_LABEL) for label, _ in parts)
         below = [*describe_beside_table(results), *_drop_unplayed(parts[above:], results)]
         others = count_rows(format_brief([*parts[:above], *below], width), width)
-        table = format_schedule_table(
-            results, width - len(summary.TABLE_INDENT), max(MIN_TABLE_LINES, SCREEN_LINES - others - COMMAND_LINES)
-        )
+        table_width = min(width, SCREEN_COLUMNS) - len(summary.TABLE_INDENT)
+        table = format_schedule_table(results, table_width, max(MIN_TABLE_LINES, SCREEN_LINES - others - COMMAND_LINES))
         return [*parts[:above], (summary.SCHEDULE_LABEL, "\n".join(table)), *below]
     return [*parts, *(("warning", escape_line(failure)) for failure in failed)]
 

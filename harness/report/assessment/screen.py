@@ -21,12 +21,12 @@ from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rehearsal import list_withdrawn
 from splitbrain.harness.report.assessment.rows import NOT_TESTED, get_assessed
 from splitbrain.harness.report.assessment.table import format_rows, list_tables
+from splitbrain.harness.report.brief import SCREEN_COLUMNS, SCREEN_LINES
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.headline import REST_LABEL
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.store.results import Results
 
-HEIGHT, MAX_WIDTH = 50, 100
 TOP, TABLE, FINDINGS, REMARKS = range(4)  # the sections
 MIN_ROWS = 4  # of the table
 MAX_HEADLINE_LINES, MAX_REMARK_LINES, MAX_GAP_LINES = 4, 4, 8
@@ -43,7 +43,7 @@ Item = TypeVar("Item")
 
 def build_screen(results: Results, footer: Text = (), reserved: int = 0) -> Screen:
     """Return the filled screen. `reserved` lines are left for the caller."""
-    screen = Screen(min(MAX_WIDTH, summary.get_output_width()), HEIGHT - reserved, footer)
+    screen = Screen(min(SCREEN_COLUMNS, summary.get_output_width()), SCREEN_LINES - reserved, footer)
     _Verdict(results, screen).fill()
     return screen
 

@@ -49,6 +49,14 @@ def test_faults_share_a_row_only_if_they_share_an_outage(tmp_path, outages, expe
     assert list_outages(check(tmp_path, under_a_long_skew(), *outages)) == expected
 
 
+def test_the_table_is_no_wider_than_the_screen(tmp_path):
+    run = SimulatedRun().inject("clock", 3, 27, nodes=["n1"], name="a-slow-clock-on-the-leader")
+    run = run.inject("partition", 5, 12, name="cut-off-the-first-leader", **isolate("n1"))
+    lines = str(check(tmp_path, run, (9, 11), lost=(6, 8))).splitlines()
+    table = [line for line in lines if line.endswith(("verdict", "unknown", "invalid"))]
+    assert len(table) == 3 and max(map(len, table)) <= 100
+
+
 def test_faults_that_begin_together_share_their_outage(tmp_path):
     run = SimulatedRun().inject("clock", 5, 20, nodes=["n1"], name="skew").inject("kill", 5.05, 9, nodes=["n2"], name="crash")
     assert list_outages(check(tmp_path, run, (5.05, 8))) == {"skew + crash": near(3)}
