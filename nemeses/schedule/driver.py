@@ -543,6 +543,8 @@ class ScheduleDriver:
             first, last = line.window
             awaited_s = min(last, self._end.length_s or last) if self._end else last
             window_text = f" between {first:g} s and {awaited_s:g} s" if first > 0 or last < self.time_limit_s else ""
+            if self._end and awaited_s >= self.time_limit_s:
+                window_text = f"{window_text or f' in {self.time_limit_s:g} s'}; a higher --time-limit waits longer"
             return f"{description} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
         if line.at and min(line.at) < self.time_limit_s:
             return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"

@@ -1,8 +1,9 @@
 """Ends the fault phase when a user's schedule is done, so that nobody has to guess a time limit.
 
 A *step* is an injection or a heal. A schedule is done when no step is under way or due, and no line waits for something that can still
-happen. The load then goes on until it has the successes that a verdict needs. Whatever may never come is awaited for only so long after the
-last step: a condition, those successes, or the effects of a fault that has no end.
+happen. A condition is awaited until its line's `until`, or else to the longest that the fault phase may take. The load then goes on until
+it has the successes that a verdict needs. What the schedule does not demand is awaited for only so long after the last step: those
+successes, an optional crash point, or the effects of a fault that has no end.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ def _is_rare(condition: Condition, finite: set[int]) -> bool:
 
 
 class ScheduleEnd:
-    """Follows a schedule's generator. `patience_ns` is how long after the last step it waits for what may never come."""
+    """Follows a schedule's generator. `patience_ns` is how long after the last step it waits for what is not demanded."""
 
     def __init__(self, schedule: ScheduleGenerator, requires: Iterable[Require], patience_ns: int) -> None:
         self._schedule, self._patience_ns = schedule, patience_ns
@@ -71,7 +72,7 @@ class ScheduleEnd:
         return self.length_s is not None
 
     def _is_done(self, now_ns: int) -> bool:
-        if self._schedule.has_next_step():
+        if self._schedule.has_next_step() or self._schedule.awaits_condition(now_ns, self._last_step_ns):
             return False
         if now_ns >= max(self._last_step_ns, self._schedule.find_last_opening()) + self._patience_ns:
             return True

@@ -121,10 +121,26 @@ class ScheduleGenerator(Generator):
                 continue
             if state.mode != WAITING:
                 return True
-            can_begin = state.due == NEVER and time - self.start <= line.window[1] * 1e9
-            if can_begin and (state.seen >= 0 or line.point or required_facts(line.when)):
+            if self._can_begin(line, state, time):
                 return True
         return False
+
+    def awaits_condition(self, time: int, last_step: int) -> bool:
+        """Return whether a line must still begin or end, on a condition that can come true without a step of another line."""
+        for line, state in zip(self.lines, self.states, strict=True):
+            if state is None:
+                continue
+            if state.mode == HOLDING and (state.seen >= 0 or required_facts(line.until)):
+                return True
+            is_expired = line.point is not None and time - last_step > line.point.within_s * 1e9  # only a step can arm a point
+            if state.mode == WAITING and self._can_begin(line, state, time) and not line.is_optional and not is_expired:
+                return True
+        return False
+
+    def _can_begin(self, line: Line, state: _LineState, time: int) -> bool:
+        """Return whether the condition of a waiting line can come true without a step of another line."""
+        is_heeded = state.due == NEVER and time - self.start <= line.window[1] * 1e9
+        return is_heeded and bool(state.seen >= 0 or line.point or required_facts(line.when))
 
     def _get_thread(self, line_index: int) -> str:
         return thread_name(self.part.first_line + line_index)

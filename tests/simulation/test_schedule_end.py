@@ -41,8 +41,9 @@ def test_a_short_schedule_gets_the_operations_that_a_verdict_needs(tmp_path, lim
 
 
 @pytest.mark.costly
-def test_a_line_that_waited_in_vain_names_only_the_time_that_was_played(tmp_path):
-    late = {"when": "ops acknowledged > 100000", "until": "120s", "fault": "pause", "for": 1}
+def test_a_line_waits_for_its_condition_as_long_as_it_says(tmp_path):
+    late = {"when": "ops acknowledged > 100000", "until": "40s", "fault": "pause", "for": 1}
     results = play(tmp_path, Store(), [CRASH, late], None, *SLOW).results
     (says,) = results.coverage["idle_lines"]
-    assert float(re.search(r"between 0 s and (.*) s", says)[1]) == pytest.approx(results.tested["seconds"], abs=1)
+    assert float(re.search(r"between 0 s and (.*) s", says)[1]) == 40
+    assert results.tested["seconds"] == pytest.approx(40, abs=1)

@@ -61,8 +61,14 @@ def find_end_s(tables, outcome="ok"):
         ([FIRST], 6),
         ([FIRST, {"when": "a ends", "after": 50, "for": 7}], 63),
         ([FIRST, {"when": "ops acknowledged > 9 since a ends", "for": 1}], 17),
-        ([FIRST, {"when": "primary-changed", "times": 1, "for": 1}], 33),  # it never happens
-        ([FIRST, {"when": "primary-changed", "times": 1, "from": 60, "for": 1}], 90),
+        ([FIRST, {"when": "ops acknowledged > 99 since a ends", "for": 1}], 107),
+        ([FIRST, {"when": "ops acknowledged > 99", "for": 1}], 103),
+        ([{"at": 1, "until": "ops acknowledged > 99"}], 104),
+        ([FIRST, {"when": "primary-changed", "times": 1, "for": 1}], LIMIT_S),  # it never happens
+        ([FIRST, {"when": "primary-changed", "until": "60s", "for": 1}], 61),
+        ([FIRST, {"when": "before fsync", "times": 1, "for": 1, "optional": True}], 33),
+        ([FIRST, {"when": "before fsync since a ends within 50s", "times": 1, "for": 1}], 54),
+        ([{"name": "a", "at": 1}, {"when": "a ends", "for": 1}], 31),  # it cannot happen
         ([{"at": 1}], 31),
         ([{"at": 1, "for": 400}], LIMIT_S),
     ],
