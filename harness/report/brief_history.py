@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 from splitbrain.harness.report import summary
 from splitbrain.harness.report.brief import MAX_LINES, SCREEN_COLUMNS, SCREEN_LINES, count_rows, format_brief
@@ -19,7 +20,7 @@ from splitbrain.harness.report.expectation import describe_expected, describe_fa
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.headline import DETAIL_LABEL, REST_LABEL
 from splitbrain.harness.report.summary import OTHERS_LABEL, Part
-from splitbrain.harness.report.unreached import UNREACHED_LABEL, limit_unreached
+from splitbrain.harness.report.unreached import GAP_LABEL, IDLE_LINES_LABEL, UNREACHED_LABEL, limit_unreached
 from splitbrain.harness.report.violations import (
     Violations,
     breaks_model,
@@ -64,20 +65,31 @@ def _add_schedule_table(parts: list[tuple[str, str]], results: Results) -> list[
 
     width = summary.get_output_width()
     with isolate_failure("the table of the schedule", results.path) as failed:
-        above = 1 + sum(label in (DETAIL_LABEL, REST_LABEL) for label, _ in parts)
-        below = [*describe_beside_table(results), *_drop_unplayed(parts[above:], results)]
-        others = count_rows(format_brief([*parts[:above], *below], width), width)
+        place = 1 + sum(label in (DETAIL_LABEL, REST_LABEL) for label, _ in parts)
+        above = [(label, _point_to_rows(text, results) if label == DETAIL_LABEL else text) for label, text in parts[:place]]
+        below = [*describe_beside_table(results), *_drop_unplayed(parts[place:], results)]
+        others = count_rows(format_brief([*above, *below], width), width)
         table_width = min(width, SCREEN_COLUMNS) - len(summary.TABLE_INDENT)
         table = format_schedule_table(results, table_width, max(MIN_TABLE_LINES, SCREEN_LINES - others - COMMAND_LINES))
-        return [*parts[:above], (summary.SCHEDULE_LABEL, "\n".join(table)), *below]
+        return [*above, (summary.SCHEDULE_LABEL, "\n".join(table)), *below]
     return [*parts, *(("warning", escape_line(failure)) for failure in failed)]
 
 
 def _drop_unplayed(parts: list[tuple[str, str]], results: Results) -> list[tuple[str, str]]:
-    """Return the parts without `never fired`, if the table has a row for each of those lines."""
-    reasons = {why for _, why in results.tested.get("unplayed") or ()}
-    is_told = reasons.issuperset(results.coverage.get("idle_lines") or ())
-    return [(label, text) for label, text in parts if label != "never fired" or not is_told]
+    """Return the parts without the lists of gaps whose reasons all have a row in the table."""
+    in_table = {why for _, why in results.tested.get("unplayed") or ()}
+    reasons = {
+        IDLE_LINES_LABEL: results.coverage.get("idle_lines") or (),
+        GAP_LABEL: [why for _, why in summary.list_untested_faults(results.coverage)],
+    }
+    return [(label, text) for label, text in parts if label not in reasons or not in_table.issuperset(reasons[label])]
+
+
+def _point_to_rows(detail: str, results: Results) -> str:
+    """Return the detail of a headline without the reasons that the table gives."""
+    for _, why in results.tested.get("unplayed") or ():
+        detail = detail.replace(f"({escape_line(label_nodes(why, results.names))})", "(its row says why)")
+    return detail
 
 
 def _shorten_valid(parts: list[tuple[str, str]], results: Results) -> Iterator[list[tuple[str, str]]]:

@@ -5,6 +5,7 @@ A row is `invalid` if a violation is counted in it. It is `valid` only if the ru
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
@@ -73,12 +74,21 @@ def describe_beside_table(results: Results) -> Iterator[tuple[str, str]]:
     lines = {
         "shared row": [f"{' + '.join(_list_faults(cost))} share an outage" for cost in costs if len(cost.ops) > 1],
         "new primary": [f"{_describe_failover(cost)} ({_name(cost)})" for cost in costs if cost.new_primary],
-        "degraded": [f"{text} ({_name_with_overlaps(cost, costs)})" for cost in costs if (text := describe_slowdown(cost))],
+        "degraded": _list_slowdowns(costs),
     }
     for label, items in lines.items():
         rest = [f"and {len(items) - MAX_LISTED} more in --details"] if len(items) > MAX_LISTED else []
         if items:
             yield label, _show("; ".join([*items[:MAX_LISTED], *rest]), results)
+
+
+def _list_slowdowns(costs: list[FaultCost]) -> list[str]:
+    """Return each figure once, with the rows that have it."""
+    rows_by_text: dict[str, list[FaultCost]] = defaultdict(list)
+    for cost in costs:
+        if text := describe_slowdown(cost):
+            rows_by_text[text].append(cost)
+    return [f"{text} ({_name_with_overlaps(rows, costs)})" for text, rows in rows_by_text.items()]
 
 
 def _show(text: str, results: Results) -> str:
@@ -96,8 +106,11 @@ def _name(cost: FaultCost) -> str:
     return joined if len(joined) <= MAX_LABEL_CHARS or not others else f"{first} + {len(others)} more"
 
 
-def _name_with_overlaps(cost: FaultCost, costs: list[FaultCost]) -> str:
-    """Return a row's name, and that of the latest row that was still in effect when it began."""
+def _name_with_overlaps(rows: list[FaultCost], costs: list[FaultCost]) -> str:
+    """Return the names of the rows. An only one also gets that of the latest row that was still in effect when it began."""
+    cost, *others = rows
+    if others:
+        return f"{_name(cost)} and {_name(others[0]) if len(others) == 1 else f'{len(others)} more'}"
     lasting = [row for row in costs if row is not cost and row.from_s <= cost.from_s < (row.to_s or inf)]
     return f"{_name(cost)}, during {_name(lasting[-1])}" if lasting else _name(cost)
 

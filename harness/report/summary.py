@@ -455,7 +455,7 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
         yield "faults", _describe_injected_faults(results)
     yield "episodes", describe_episodes(coverage.get("episodes") or {})
     yield "places", describe_places(coverage)
-    yield "not tested", format_exclusions(_list_untested_faults(coverage))
+    yield "not tested", format_exclusions(list_untested_faults(coverage))
     yield "scope", _describe_untested_application(coverage)
     yield "not exercised", "; ".join([*(coverage.get("not_exercised") or ()), *_list_idle_injections(results)])
     # Warnings and the reasons for an incomplete verdict have their own parts.
@@ -522,7 +522,7 @@ def _count_injected_faults(faults: Mapping[str, Any]) -> str:
     return f"{', '.join(on_target) or 'none'} on the target, and {', '.join(elsewhere)} on other services"
 
 
-def _list_untested_faults(coverage: Mapping[str, Any]) -> list[tuple[str, str]]:
+def list_untested_faults(coverage: Mapping[str, Any]) -> list[tuple[str, str]]:
     """Return (name, why) for each fault that could not be injected, had no effect, or was left out."""
     untested = []
     for kind, facts in (coverage.get("faults") or {}).items():

@@ -5,12 +5,13 @@ from __future__ import annotations
 from splitbrain.harness.store.results import Results
 
 GAP_LABEL = "not tested"
-UNREACHED_LABEL, UNEXERCISED_LABEL = "unreached", "not exercised"  # the layout tells these parts apart, but both are shown as gaps
+# The layout tells these parts apart, but all are shown as gaps.
+UNREACHED_LABEL, UNEXERCISED_LABEL, IDLE_LINES_LABEL = "unreached", "not exercised", "never fired"
 
 
 def name_label(label: str) -> str:
     """Return a part's label as the reader sees it, for whom all gaps have one name."""
-    return GAP_LABEL if label in (UNREACHED_LABEL, UNEXERCISED_LABEL) else label
+    return GAP_LABEL if label in (UNREACHED_LABEL, UNEXERCISED_LABEL, IDLE_LINES_LABEL) else label
 
 
 def describe_unreached(results: Results) -> list[str]:

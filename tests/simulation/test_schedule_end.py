@@ -40,10 +40,19 @@ def test_a_short_schedule_gets_the_operations_that_a_verdict_needs(tmp_path, lim
     assert results.valid is True and least_s <= results.tested["seconds"] <= most_s
 
 
+def test_what_two_faults_degrade_together_is_said_once(tmp_path):
+    cut = {"name": "cut", "at": 1, "fault": "partition", "pairs": [["n1", "n2"]], "for": 6}
+    skew = {"name": "skew", "at": 1, "fault": "clock", "for": 6}
+    printed = play(tmp_path, Store(), [cut, skew], None).printed
+    assert printed.count("failed requests") == 1 and "(cut and skew)" in printed
+
+
 @pytest.mark.costly
 def test_a_line_waits_for_its_condition_as_long_as_it_says(tmp_path):
     late = {"when": "ops acknowledged > 100000", "until": "40s", "fault": "pause", "for": 1}
-    results = play(tmp_path, Store(), [CRASH, late], None, *SLOW).results
+    run = play(tmp_path, Store(), [CRASH, late], None, *SLOW)
+    results, screen = run.results, run.printed[run.printed.index("UNKNOWN") :]
+    assert screen.count("100000") == 1, "the cause is said once"
     (says,) = results.coverage["idle_lines"]
     assert float(re.search(r"between 0 s and (.*) s", says)[1]) == 40
     assert results.tested["seconds"] == pytest.approx(40, abs=1)

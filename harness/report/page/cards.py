@@ -15,9 +15,7 @@ Parts = Sequence[tuple[str, str]]  # (label, text)
 
 # Where the parts of the summary go, by label. Any other part goes to "What was found" or "What was tested".
 SUBJECT = frozenset({"tested"})  # below the headline
-WARNINGS = frozenset(
-    {"warning", "cut short", "never fired", "left broken", "left behind", "your data", "meaning", "detail", "replicas"}
-)  # shown first
+WARNINGS = frozenset({"warning", "cut short", "left broken", "left behind", "your data", "meaning", "detail", "replicas"})  # shown first
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
 GAPS = frozenset({GAP_LABEL, "left out"})
 EXAMPLE = frozenset({"example"})

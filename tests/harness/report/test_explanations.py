@@ -143,7 +143,7 @@ def test_skipped_line_and_stalled_docker_are_named_whatever_the_verdict(tmp_path
     script.event(20, "engine-stalled", lasted_s=6.0).event(22, "engine-stalled", lasted_s=4.0)
     script.event(30, "idle-line", line=2, fault="partition", says=says, skipped=True)
     _, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"))
-    assert out.split()[0] == verdict and get_verdict_line(out, "never fired") == says
+    assert out.split()[0] == verdict and f"not tested    {says}" in out
     assert "the Docker Engine kept commands waiting for up to 6.0 s, between 14.0 s and 22.0 s" in get_verdict_line(out, "warning")
 
 
