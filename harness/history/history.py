@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, SKIPPED_PROCESS, Op
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.arrays.columns import Columns
+    from splitbrain.harness.history.arrays.columns import Columns, Decodable, LazyOps
     from splitbrain.harness.history.arrays.outline import Mask, Outline
     from splitbrain.harness.history.arrays.table import Table
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
@@ -80,17 +80,24 @@ class History:
 
     @cached_property
     def outline(self) -> Outline:
-        """A run's ops without their values, as arrays."""
+        """The ops without their values, as arrays. Those of a large history are not decoded for this."""
         from splitbrain.harness.history.arrays.outline import build_outline
 
-        return build_outline(self.ops) if self.table is None else self.table.outline
+        arrays = self.table or self._get_undecoded()
+        return build_outline(self.ops) if arrays is None else arrays.outline
 
     def where(self, chosen: Mask) -> Iterator[Op]:
         """Yield the ops that a mask over the outline selects. In a large history they are decoded in small batches."""
-        positions = chosen.nonzero()[0]
-        if self.table is not None and not self.is_decoded:
-            return self.table.iter_ops(positions)
+        from splitbrain.harness.history.arrays.columns import decode_in_batches
+
+        positions, arrays = chosen.nonzero()[0], self._get_undecoded()
+        if arrays is not None:
+            return decode_in_batches(self.table or arrays, positions)
         return (self.ops[position] for position in positions.tolist())
+
+    def _get_undecoded(self) -> Decodable | None:
+        """Return the arrays from which the ops are decoded on demand, or None if they all exist as objects."""
+        return None if self.is_decoded else cast("LazyOps", self.ops).columns
 
     @property
     def is_decoded(self) -> bool:
@@ -101,7 +108,9 @@ class History:
         """Return the nemesis's ops, without decoding the others of a large history."""
         if (arrays := self.table or self.txns) is not None:
             return [op for _, op in sorted(arrays.odd.items()) if op.process != SKIPPED_PROCESS]
-        return [] if self.columns is not None else [op for op in self.ops if not op.is_client and op.process != SKIPPED_PROCESS]
+        if self.columns is not None or not self.is_decoded:
+            return []  # the other arrays have only clients
+        return [op for op in self.ops if not op.is_client and op.process != SKIPPED_PROCESS]
 
     def note_interpretation(self, note: str) -> None:
         """Add a note on how the ops were understood. Unlike other notes, it is shown with an invalid verdict too."""

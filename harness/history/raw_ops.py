@@ -263,9 +263,19 @@ def _parse_times(path: Path, raws: Sequence[RawOp], offset: int) -> list[int | f
 
 def _parse_time(time: str) -> int | float | None:
     """Parse a number, or a date into nanoseconds. Raise ValueError if it is neither."""
-    for number_type in (int, float) if time[4:5] != "-" or not time[:4].isdigit() else ():  # skipped if it begins like a date
+    for number_type in () if begins_like_date(time) else (int, float):
         with contextlib.suppress(ValueError):
             return number_type(time) if time else None
+    return parse_date(time)
+
+
+def begins_like_date(time: str) -> bool:
+    """Return whether a text begins with a year and a hyphen, as no number does."""
+    return time[4:5] == "-" and time[:4].isdigit()
+
+
+def parse_date(time: str) -> int:
+    """Return a date's nanoseconds since 1970, in whole microseconds. Raise ValueError if it is no date."""
     date = datetime.fromisoformat(time)
     return (date - (_EPOCH if date.tzinfo is not None else _NAIVE_EPOCH)) // _MICROSECOND * 1000
 

@@ -22,8 +22,8 @@ from splitbrain.harness.history.arrays.code_layout import (
     TAG_SHIFT,
     TRUE,
 )
-from splitbrain.harness.history.arrays.field_kernels import DOT, LETTER_E, null_at
-from splitbrain.harness.history.arrays.scan import BACKSLASH, BLANK, QUOTE, as_bytes, integer_at, json_string_end, literal_at
+from splitbrain.harness.history.arrays.field_kernels import LETTER_E, null_at
+from splitbrain.harness.history.arrays.scan import BACKSLASH, BLANK, DOT, QUOTE, as_bytes, integer_at, json_string_end, literal_at
 
 _TRUE, _FALSE = as_bytes("true"), as_bytes("false")
 LETTER_F, LETTER_N, LETTER_T = (ord(c) for c in "fnt")

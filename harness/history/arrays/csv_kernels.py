@@ -4,6 +4,7 @@
 
 Invariant: what is accepted means the same to csv_table.py. Anything that a spreadsheet may have formatted is unusual: a whole number with a
 decimal point, an exponent, separators of thousands, spaces around a cell. So are lists in EDN, and cells beyond the header.
+Only times that are known to be seconds may have a decimal comma, or be whole among fractions.
 The kernels note which *forms* of cells each column has, since some mixtures can be read only by comparing all cells (csv_columns.py).
 
 `buf` is the file's bytes and `pos` a position in them (see scan.py). `out` is the output, and `size` the position at which to write.
@@ -14,12 +15,15 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
-from splitbrain.harness.history.arrays.field_kernels import DOT, LETTER_E, json_value_end, scalar_end
+from splitbrain.harness.history.arrays.date_kernels import date_at
+from splitbrain.harness.history.arrays.field_kernels import LETTER_E, json_value_end, scalar_end
 from splitbrain.harness.history.arrays.scan import (
     BACKSLASH,
     BLANK,
     BRACE,
     BRACE_END,
+    COMMA,
+    DOT,
     NEWLINE,
     NINE,
     QUOTE,
@@ -31,7 +35,9 @@ from splitbrain.harness.history.arrays.scan import (
     literal_at,
 )
 
-IGNORED, INTEGER, TIME, TEXT, VALUE, KEY = range(6)  # the kinds of columns; a key is a value, but null means that there is none
+# The kinds of columns. Times are of the kind TIME unless they are known to be seconds, with a decimal point or comma. A key is a value, but
+# null means that there is none.
+IGNORED, INTEGER, TIME, POINT_SECONDS, COMMA_SECONDS, TEXT, VALUE, KEY = range(8)
 # The forms of cells, as bits: plain text; a number in its usual spelling; a collection with a string; any other scalar except a certain
 # null; a fraction that ends with a zero; a long integer that a spreadsheet may have rounded, and one that it has not.
 PLAIN_TEXT, NUMBER, HAS_STRING, ODD, PADDED, ROUNDED, UNROUNDED = (1 << bit for bit in range(7))
@@ -145,11 +151,41 @@ def _write_literal(cell, out, size):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def _write_date(cell, out, size):  # type: ignore[no-untyped-def]
+    """Write a date as a string, and return the new size."""
+    out[size] = out[size + len(cell) + 1] = QUOTE
+    for j in range(len(cell)):
+        out[size + 1 + j] = cell[j]
+    return size + len(cell) + 2
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _write_seconds(cell, mark, out, size):  # type: ignore[no-untyped-def]
+    """Write seconds whose decimal mark is `mark` with a decimal point, even if they are whole. Return the new size, or -1."""
+    point = integer_at(cell, np.int64(0))[0] if ZERO <= cell[0] <= NINE else -1
+    if point != len(cell) and not 0 <= byte_at(cell, point, mark) < len(cell):
+        return -1
+    for j in range(len(cell)):
+        if j > point and not ZERO <= cell[j] <= NINE:
+            return -1
+        out[size + j] = cell[j]
+    out[size + point] = DOT
+    if point < len(cell):
+        return size + len(cell)
+    out[size + point + 1] = ZERO
+    return size + point + 2
+
+
+@njit(cache=True, nogil=True, _nrt=False)
 def _write_cell(cell, kind, delimiter, out, size):  # type: ignore[no-untyped-def]
     """Write a cell that is not empty as a JSON value. Return the new size, or -1."""
     if kind == TEXT or (kind >= VALUE and _IS_LETTER[cell[0]]):
         return _write_text(cell, kind == VALUE, out, size)
+    if kind in (POINT_SECONDS, COMMA_SECONDS):
+        return _write_seconds(cell, DOT if kind == POINT_SECONDS else COMMA, out, size)
     is_simple = ZERO <= cell[0] <= NINE and integer_at(cell, np.int64(0))[0] == len(cell)
+    if kind == TIME and not is_simple and date_at(cell, np.int64(0))[0] == len(cell):
+        return _write_date(cell, out, size)
     if kind == TIME and not is_simple:  # it may have 19 digits, or a fraction
         is_simple = ZERO <= cell[0] <= NINE and scalar_end(cell, np.int64(0)) == len(cell)
         for byte in cell:

@@ -19,7 +19,7 @@ from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.code_kernels import reuse_span
 from splitbrain.harness.history.arrays.code_layout import MAX_SPAN_BYTES, OFFSET_BITS, SPAN
 from splitbrain.harness.history.arrays.edn_scan import HASH, IS_ATOM_BYTE, IS_TAG_BYTE, MAX_ATOM_BYTES, PAREN, PAREN_END, is_new_key
-from splitbrain.harness.history.arrays.field_kernels import PLUS, scalar_end
+from splitbrain.harness.history.arrays.field_kernels import scalar_end
 from splitbrain.harness.history.arrays.scan import (
     BACKSLASH,
     BLANK,
@@ -32,6 +32,7 @@ from splitbrain.harness.history.arrays.scan import (
     NEWLINE,
     NINE,
     OPEN,
+    PLUS,
     QUOTE,
     ZERO,
     as_bytes,

@@ -16,6 +16,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
+from splitbrain.harness.history.arrays.date_kernels import date_at
 from splitbrain.harness.history.arrays.edn_scan import edn_end
 from splitbrain.harness.history.arrays.scan import (
     BLANK,
@@ -24,10 +25,12 @@ from splitbrain.harness.history.arrays.scan import (
     CLOSE,
     COLON,
     COMMA,
+    DOT,
     MINUS,
     NEWLINE,
     NINE,
     OPEN,
+    PLUS,
     QUOTE,
     ZERO,
     as_bytes,
@@ -44,7 +47,8 @@ INDEX, TIME, PROCESS, TYPE, F, VALUE, ERROR, NODE, EXT, KEY, OTHER = range(11)
 WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits in a line's field set: its time looks like 5, 5.0 or 5.5
 RENUMBERED, TOKENS = 14, 15  # its index is not its position; it has a token that may have other spellings (tokens.py)
 DENIED, ANSWERED = 16, 17  # an outcome field is false; the field `result` is neither null nor true
-FINAL, RESULT = 18, 19  # the codes of the fields in _SKIPPED count from here
+DATE = 18  # its time is a date
+FINAL, RESULT = 19, 20  # the codes of the fields in _SKIPPED count from here
 MIN_UNUSUAL_LINES, LINES_PER_UNUSUAL = 64, 8  # a kernel gives up at more unusual lines than the first, plus one in this many
 _SKIPPED = ["final?", "result", "success", "succeeded", "applied"]
 _KNOWN = [*_SKIPPED, *sorted(FIELD_NAMES.difference(_SKIPPED))]
@@ -54,11 +58,16 @@ _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT, _KEY = (
     as_bytes(name) for name in ("index", "time", "process", "type", "f", "value", "error", "node", "ext", "key")
 )
 _NULL, _TRUE, _FALSE = as_bytes("null"), as_bytes("true"), as_bytes("false")
-DOT, LETTER_E, PLUS = (ord(c) for c in ".e+")
+LETTER_E = ord("e")
 _RECORD, _NEMESIS, _NIL = as_bytes("#jepsen.history.Op{"), as_bytes("nemesis"), as_bytes("nil")
 MAX_DIGITS = 100  # with an exponent of at most two digits, no number overflows a float
 _IS_NAME_BYTE = np.array([chr(byte).isalnum() or chr(byte) in "-_./?" for byte in range(128)] + [False] * 128)
 MAX_DEPTH = 60  # nested containers; each takes one bit of an int64
+
+
+def has_decimal_times(field_bits: int) -> bool:
+    """Return whether some time of the lines with these fields has a decimal point."""
+    return bool(field_bits & (1 << FLOAT_TIME | 1 << FRACTION))
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
@@ -136,26 +145,25 @@ def whole_time_at(buf, pos):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def time_at(buf, pos):  # type: ignore[no-untyped-def]
-    """Parse a time. Return (the position after it or -1, its value, its form: WHOLE_TIME, FLOAT_TIME or FRACTION)."""
+    """Parse a time. Return (the position after it or -1, its value, its stamp, its form: WHOLE_TIME, FLOAT_TIME, FRACTION or DATE).
+
+    The value is a float; that of a date counts microseconds, so that it is exact. The *stamp* is an integer that compares as the time
+    does: the nanoseconds of a date or a whole time, and else the bits of the float.
+    """
+    if byte_at(buf, pos, QUOTE) >= 0:
+        end, microseconds = date_at(buf, pos + 1)
+        return byte_at(buf, end, QUOTE), float(microseconds), 1000 * microseconds, DATE
     next_pos, number = whole_time_at(buf, pos)
-    if next_pos < 0 or next_pos >= len(buf) or buf[next_pos] != DOT:
-        return next_pos, float(number), WHOLE_TIME
+    if byte_at(buf, next_pos, DOT) < 0:
+        return next_pos, float(number), number, WHOLE_TIME
     end = _digits_end(buf, next_pos + 1)
     fraction, digit_weight = 0.0, 0.1
     for j in range(next_pos + 1, end):
         fraction += digit_weight * (np.int64(buf[j]) - ZERO)
         digit_weight /= 10
-    return end, (number - fraction if buf[pos] == MINUS else number + fraction), (FRACTION if fraction > 0 else FLOAT_TIME)
-
-
-@njit(cache=True, nogil=True, _nrt=False)
-def make_stamp(buf, begin, end, time, form):  # type: ignore[no-untyped-def]
-    """Return an integer that compares as a result of `time_at` does: a whole time itself, and else the bits of the float."""
-    if form != WHOLE_TIME:
-        bits = np.float64(abs(time)).view(np.int64)
-        return -bits if time < 0 else bits
-    # A float holds only 53 bits, which is not enough for nanoseconds since 1970.
-    return np.int64(time) if end - begin <= 15 else whole_time_at(buf, begin)[1]
+    time = number - fraction if buf[pos] == MINUS else number + fraction
+    bits = np.float64(abs(time)).view(np.int64)
+    return end, time, (-bits if time < 0 else bits), (FRACTION if fraction > 0 else FLOAT_TIME)
 
 
 @njit(cache=True, nogil=True)

@@ -33,13 +33,15 @@ from splitbrain.harness.history.raw_ops import (
     get_keyed_value,
     has_standard_names,
     is_nemesis,
+    parse_date,
 )
 from splitbrain.harness.history.route import Declined
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # the clocks: an index and times in ns; times in ns, or none; times in seconds
+# The clocks: an index and times in ns; times in ns, or none; times in seconds; dates.
+OURS, NANOSECONDS, SECONDS, DATES = "ours", "ns", "s", "dates"
 RECORD_PREFIX = b"#jepsen.history.Op{"  # since 2022 Jepsen writes operations as records
 MIN_LINES_TO_REWRITE = 50  # from this many EDN lines on, rewriting them as JSON is faster
 _DECODE_ERRORS = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
@@ -76,7 +78,8 @@ def _decode_edn_lines(lines: Sequence[bytes]) -> list[RawOp]:
 
 
 def _to_nanoseconds(raw: RawOp, clock: str) -> int:
-    assert not isinstance(raw.time, str), "no compiled reader accepts dates"
+    if isinstance(raw.time, str):
+        return parse_date(raw.time)
     time = (raw.time or 0) * (SECOND if clock == SECONDS else 1)
     return int(time) if abs(time) < 1 << 63 else 0
 
@@ -87,7 +90,7 @@ def decode_nemesis_raws(lines: Iterable[bytes], *, edn: bool, ours: bool) -> lis
         raws = [_decode_own_line(line) if ours else _decode_line(line, edn) for line in lines]
     except _DECODE_ERRORS:
         return None
-    return raws if all(is_nemesis(raw.process) and raw.type in TYPES and not isinstance(raw.time, str) for raw in raws) else None
+    return raws if all(is_nemesis(raw.process) and raw.type in TYPES for raw in raws) else None
 
 
 def _decode_own_line(line: bytes) -> RawOp:

@@ -4,7 +4,7 @@ Counts, coverage and plots look at every operation of a run, and ten minutes at 
 expressions: `outline.of_clients(OK) & outline.named("read")` is the mask of successful reads.
 
 Invariant: entry i of every array describes op i, so a mask selects ops (`History.where`). The outline is the same whether it is built here
-from objects or parsed from a large file (table.py).
+from objects or from the arrays of a large file (`Decodable` in columns.py).
 """
 
 from __future__ import annotations

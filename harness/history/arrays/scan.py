@@ -24,7 +24,7 @@ from splitbrain.harness.compiled.kernels import njit
 
 # ASCII codes. OPEN and CLOSE are the square brackets.
 QUOTE, COMMA, MINUS, ZERO, NINE, BACKSLASH, OPEN, CLOSE, BRACE, BRACE_END, NEWLINE = (ord(c) for c in '",-09\\[]{}\n')
-BLANK, COLON, LETTER_U, RETURN = (ord(c) for c in " :u\r")
+BLANK, COLON, DOT, PLUS, LETTER_U, RETURN = (ord(c) for c in " :.+u\r")
 ESCAPES = np.frombuffer(b'"\\/bfnrt', np.uint8)  # the characters that may follow a backslash in JSON, besides u
 _HEX_DIGITS = np.array(["0123456789abcdef".find(chr(byte).lower()) for byte in range(256)])
 

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+    from splitbrain.harness.history.arrays.outline import Outline
+
     Ints = NDArray[np.int64]
     Flags = NDArray[np.bool_]
 
@@ -62,6 +64,17 @@ class SessionColumns(NamedTuple):
         kinds = np.zeros(2 * len(self.ok), np.int8)
         kinds[1::2] = np.where(self.ok, TYPES.index(OK), TYPES.index(FAIL))
         return kinds
+
+    @property
+    def outline(self) -> Outline:
+        """The ops without their values."""
+        import numpy as np
+
+        from splitbrain.harness.history.arrays.outline import Outline
+
+        kind, count = self.kind, 2 * len(self.ok)
+        time, f, node = np.zeros(count, np.int64), np.zeros(count, np.int32), np.ones(count, np.int32)
+        return Outline(kind, self.session.repeat(2).astype(np.int64), time, f, node, kind == TYPES.index(FAIL), ["txn", ""])
 
     def ops(self, positions: Ints) -> list[Op]:
         """Build the ops at these positions."""

@@ -35,6 +35,7 @@ from splitbrain.harness.history.arrays import field_kernels as fields
 from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays import table_kernels as kernels
 from splitbrain.harness.history.arrays.codes import NULL, OPAQUE, RECENT_SPANS, Strings, number_codes
+from splitbrain.harness.history.arrays.columns import decode_in_batches, decode_times
 from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
 from splitbrain.harness.history.arrays.line_order import DISAGREEING_FIELDS, decode_nemesis_lines
 from splitbrain.harness.history.arrays.nodes import Nodes, parse_nodes
@@ -46,7 +47,6 @@ from splitbrain.harness.history.values import encode_canonically
 Ints = NDArray[np.int64]
 MAX_LINES = (1 << 31) - 1  # so that a position fits into 32 bits
 MIN_CACHED_LINE_BYTES = 1 << 20  # longer lines, such as the read of a large set, are decoded only once
-BATCH_OPS = 1024
 _COLUMN_TYPES = ("i1", "i8", "i8", "i2", "i2", "?", "i1", "i8", "i8", "i8", "i4", "i4")  # in the order of `parse_lines`
 
 
@@ -64,7 +64,7 @@ class Table:
     data                      the text of the file; `line` has the start of each line in it, and one more entry for the end
     kind, process, time, f, node, erred, names   as in `Outline`
     shape, key, value, second   the codes of simple values (shapes.py); `strings` has their strings, and those of `parse`
-    stamp                     numbers that compare as the times of the clients' lines do (`make_stamp`)
+    stamp                     numbers that compare as the times of the clients' lines do (`time_at`)
     shapes, fs                the shapes and the op names that occur in the clients' lines
     odd                       the nemesis's ops by position, ascending
     errors                    (position, begin, end in `data`) of each client's error that is not null
@@ -97,10 +97,8 @@ class Table:
 
     @cached_property
     def time(self) -> Ints:
-        """The times in ns. Those with a decimal point are converted by Python, to get the general reader's rounding."""
-        if self._fields >> fields.FLOAT_TIME & 3:  # this bit, or the next one, FRACTION
-            return np.fromiter((op.time for op in self.iter_ops(np.arange(len(self)))), np.int64, len(self))
-        time: Ints = self.stamp
+        """The times in ns."""
+        time: Ints = decode_times(self) if fields.has_decimal_times(self._fields) else self.stamp
         return time
 
     @property
@@ -217,8 +215,7 @@ class Table:
 
     def iter_ops(self, positions: Any) -> Iterator[Op]:
         """Yield the ops at these positions, decoding a batch at a time."""
-        for first in range(0, len(positions), BATCH_OPS):
-            yield from self.ops(positions[first : first + BATCH_OPS])
+        return decode_in_batches(self, positions)
 
     def excerpt(self, positions: Any) -> list[Op]:
         """Return the ops of the whole calls that have a line at one of these positions, in order."""

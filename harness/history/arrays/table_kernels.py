@@ -15,7 +15,8 @@ is called unusual:
     process  an integer that is not negative
     f        lower-case letters, digits, _ and -
     value    in JSON anything; in EDN A, [A A] or [A [A A]], where A is nil, true, false or an integer of at most 18 digits
-    time     a number; key: a scalar; node: null, an integer or a string; error: anything; ext: in JSON anything, in EDN nil
+    time     a number, or a string with a date (date_kernels.py)
+    others   key: a scalar; node: null, an integer or a string; error: anything; ext: in JSON anything, in EDN nil
 
 Index, time and key must be in all lines or in none. JSON may have spaces between tokens. EDN has maps or Jepsen's records, with keywords,
 nil, and spaces in vectors. An unusual line, as the nemesis's are, gets the process -1 and is left to the caller.
@@ -45,7 +46,6 @@ from splitbrain.harness.history.arrays.field_kernels import (
     field_at,
     hides_outcome,
     json_value_end,
-    make_stamp,
     null_at,
     opening_end,
     record_order,
@@ -194,9 +194,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, recent):  # type: ignore[no-un
         if field == INDEX:
             pos, parsed[_INDEX] = integer_at(buf, pos)
         elif field == TIME:
-            begin = pos
-            pos, line_time[0], time_form = time_at(buf, pos)
-            parsed[_TIME] = make_stamp(buf, begin, pos, line_time[0], time_form)
+            pos, line_time[0], parsed[_TIME], time_form = time_at(buf, pos)
             field_bits |= 1 << time_form
         elif field == PROCESS:
             pos, parsed[_PROCESS] = integer_at(buf, pos)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+    from splitbrain.harness.history.arrays.outline import Outline
+
 TRUE, FALSE = 3, 4  # results of the form [value, true] and [value, false]
 
 
@@ -33,6 +35,16 @@ class TextColumns(Columns):
     """Columns whose ops are built from the arrays instead of the text. `time` has each row's time."""
 
     time: NDArray[np.int64]
+
+    @property
+    def outline(self) -> Outline:
+        """The ops without their values."""
+        import numpy as np
+
+        from splitbrain.harness.history.arrays.outline import Outline
+
+        node, erred = np.full(len(self.kind), len(self.fs), np.int32), np.zeros(len(self.kind), np.bool_)
+        return Outline(self.kind, self.process, self.time, self.f.astype(np.int32), node, erred, [*self.fs, ""])
 
     def ops(self, positions: NDArray[np.int64]) -> list[Op]:
         """Build the ops at these positions."""
@@ -46,7 +58,7 @@ class TextColumns(Columns):
         return Op(position, int(self.time[position]), int(self.process[position]), type_, self.fs[self.f[position]], value)
 
 
-def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], adding_fs: frozenset[str], is_set: bool) -> Columns | None:
+def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], adding_fs: frozenset[str], is_set: bool) -> TextColumns | None:
     """Parse the lines from `begin` on into columns; return None if any is unusual.
 
     methods    method name -> f

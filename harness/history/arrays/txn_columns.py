@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+    from splitbrain.harness.history.arrays.outline import Outline
+
     Ints = NDArray[np.int64]
 
 MIN_TXN_COLUMN_BYTES = 800_000  # bytes; for smaller files the general reader is faster than loading the kernels
@@ -48,7 +50,8 @@ class TxnColumns(NamedTuple):
         kind           the op's type, as an index into TYPES
         process        the client's number; -1 for the nemesis
         line           where it starts in `data`; one more entry for the end
-        stamp          a number that compares as its time does (`make_stamp`); 0 for the nemesis
+        stamp          a number that compares as its time does (`time_at`); 0 for the nemesis
+        node           the SPAN (codes.py) of its node's name in `data`; 0 if it has none, and for the nemesis
     Per transaction:
         call, done     the lines of its invocation and its completion (-1 if there is none)
         ret            the line by which it had ended: `done`, or NEVER if its outcome is unknown
@@ -63,6 +66,8 @@ class TxnColumns(NamedTuple):
         odd            the nemesis's ops by line
         key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for values that are not integers
         heirs          the line of each info that has its invocation's value -> the line of that invocation
+        fields         the bit set of the fields in the clients' lines (field_kernels.py)
+        keeps_sizes    whether each transaction has as many micro-ops as its invocation
         clock          how the lines give order and time (`detect_clock`)
     """
 
@@ -89,7 +94,22 @@ class TxnColumns(NamedTuple):
     string_texts: tuple[Ints, Ints]
     heirs: dict[int, int]
     stamp: Ints
+    node: Ints
+    fields: int
+    keeps_sizes: bool
     clock: str = OURS
+
+    @property
+    def holds_registers(self) -> bool:
+        """Whether no micro-op appends or reads a list, and each transaction has as many as its invocation."""
+        return self.keeps_sizes and not (self.f == 1).any() and not (self.length >= 0).any()
+
+    @property
+    def outline(self) -> Outline:
+        """The ops without their values."""
+        from splitbrain.harness.history.arrays.txn_outline import build_txn_outline
+
+        return build_txn_outline(self)
 
     def ops(self, positions: Ints) -> list[Op]:
         """Decode the ops at these positions. This takes about 3 us per op in JSON, and 15 us in EDN."""
@@ -169,7 +189,8 @@ def parse_txn_columns(data: bytes, begin: int, end: int, *, edn: bool, ours: boo
     return TxnColumns(
         data, edn, kind, process, parsed.line, parsed.errors, nemesis_ops, invoke_line, ret, completion_line, outcome,
         line_first_mop[source_line], line_mop_count[source_line], f, key, value, start, length, parsed.elements, parsed.key_texts,
-        parsed.string_texts, dict(zip(completion_line[heirs].tolist(), invoke_line[heirs].tolist(), strict=True)), parsed.stamp, clock,
+        parsed.string_texts, dict(zip(completion_line[heirs].tolist(), invoke_line[heirs].tolist(), strict=True)), parsed.stamp,
+        parsed.node, parsed.fields, bool((line_mop_count[source_line] == line_mop_count[invoke_line]).all()), clock,
     )  # fmt: skip
 
 

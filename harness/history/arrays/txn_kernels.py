@@ -26,9 +26,9 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
+from splitbrain.harness.history.arrays.code_layout import MAX_SPAN_BYTES, OFFSET_BITS, SPAN
 from splitbrain.harness.history.arrays.columns import NULL, STRING
 from splitbrain.harness.history.arrays.field_kernels import (
-    DOT,
     ERROR,
     INDEX,
     KEY,
@@ -48,7 +48,6 @@ from splitbrain.harness.history.arrays.field_kernels import (
     field_at,
     hides_outcome,
     json_value_end,
-    make_stamp,
     null_at,
     opening_end,
     record_order,
@@ -61,6 +60,7 @@ from splitbrain.harness.history.arrays.scan import (
     CLOSE,
     COLON,
     COMMA,
+    DOT,
     OPEN,
     QUOTE,
     as_bytes,
@@ -276,6 +276,14 @@ def _parse_type(buf, pos, edn):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def _parse_node(buf, pos):  # type: ignore[no-untyped-def]
+    """Parse a plain string or an integer. Return (the position after it or -1, the SPAN of its text without quotes: see codes.py)."""
+    end, quotes = max(plain_string_end(buf, pos), integer_at(buf, pos)[0]), np.int64(buf[pos] == QUOTE)
+    length = end - pos - 2 * quotes
+    return (end if length <= MAX_SPAN_BYTES else -1), SPAN + (length << OFFSET_BITS) + pos + quotes
+
+
+@njit(cache=True, nogil=True, _nrt=False)
 def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
     """Parse one line into `parsed`, and its time into line_time[0]. Return the position after it, or a negative code.
 
@@ -283,9 +291,10 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
 
         0  type       2  first micro-op             4, 5  start and end (0: none) of the error    7  index
         1  process    3  their number (-1: null)    6     bit set of the line's fields            8  stamp
+                                                                                                  9  node
     """
     field_bits = unknown_count = 0
-    parsed[2], parsed[3], parsed[5] = counts[MOPS], -1, 0
+    parsed[2], parsed[3], parsed[5], parsed[9] = counts[MOPS], -1, 0, 0
     fields_start = opening_end(buf, pos, edn)
     # At the top of the loop, `pos` is at the byte before a field: the opening brace or the separator.
     pos = fields_start - 1
@@ -296,8 +305,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
             return -1
         field_bits |= 1 << field
         if field == TIME:
-            next_pos, line_time[0], time_form = time_at(buf, pos)
-            pos, parsed[8] = next_pos, make_stamp(buf, pos, next_pos, line_time[0], time_form)
+            pos, line_time[0], parsed[8], time_form = time_at(buf, pos)
             field_bits |= 1 << time_form
         elif field == INDEX:
             pos, parsed[7] = integer_at(buf, pos)
@@ -324,7 +332,7 @@ def _parse_line(buf, pos, edn, parsed, line_time, counts, mops, keys, strings, e
             # Error, node or ext. All may be null; a node may be a plain string or an integer, and an error or, in JSON, an ext any value.
             next_pos = null_at(buf, pos, edn)
             if next_pos < 0 and field == NODE:
-                next_pos = max(plain_string_end(buf, pos), integer_at(buf, pos)[0])
+                next_pos, parsed[9] = _parse_node(buf, pos)
             elif next_pos < 0 and (field == ERROR or not edn):
                 next_pos = any_value_end(buf, pos, edn)
                 if field == ERROR:
@@ -386,7 +394,7 @@ def _replace_call(i, pending_lines, kind, process, line_first_mop, line_mop_coun
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pending_lines, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
     """Parse lines from i on. Return (the next line to parse, why it stopped: UNUSUAL, TABLE_FULL, or 0 at the end)."""
-    kind, process, line_first_mop, line_mop_count, line_start, order, stamp = columns
+    kind, process, line_first_mop, line_mop_count, line_start, order, stamp, node = columns
     while i < len(kind):
         mops_before = counts[MOPS]
         next_pos = _parse_line(buf, line_start[i], edn, parsed, line_time, counts, mops, keys, strings, elements)
@@ -404,6 +412,8 @@ def _parse_lines(buf, i, edn, first_line, columns, errors, parsed, line_time, pe
         else:
             counts[FIELDS] |= record_order(order, i, first_line + i, parsed[6], parsed[7], line_time[0])
             kind[i], process[i], line_first_mop[i], line_mop_count[i], stamp[i] = parsed[0], parsed[1], parsed[2], parsed[3], parsed[8]
+            if parsed[9]:  # the column is otherwise not touched, so that it takes no memory
+                node[i] = parsed[9]
             if parsed[5]:
                 error_count = counts[ERRORS]
                 errors[error_count, 0], errors[error_count, 1], errors[error_count, 2], counts[ERRORS] = (
@@ -423,7 +433,7 @@ def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts
 
     first_line     the position of the piece's first line in the whole history
     first_element  where the piece's `elements` begin in the array of all pieces
-    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), order, stamp
+    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), order, stamp, node
     errors         gets (line, start, end) of each error
     counts         zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS, ERRORS and SKIPPED, and the bit set of FIELDS
     mops           per micro-op: f, key, value, start, length, as in TxnColumns
@@ -435,7 +445,7 @@ def parse_txn_lines(buf, edn, first_line, first_element, columns, errors, counts
         np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64), np.zeros((capacity, 3), np.int64),
     )  # fmt: skip
     strings = (np.full(2 * capacity, -1, np.int64), np.empty(capacity, np.int64), np.empty(capacity, np.int64))
-    parsed, line_time, pending_lines = np.zeros(9, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)
+    parsed, line_time, pending_lines = np.zeros(10, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)
     i = np.int64(0)
     # `_parse_lines` is compiled without allocation, so it returns here whenever a text table must grow.
     while True:

@@ -37,6 +37,7 @@ class ParsedTxns(NamedTuple):
     fields       the bit set of the fields in all clients' lines
     order        per line: what shows its place (line_order.py)
     stamp        per line: a number that compares as its time does
+    node         per line: the SPAN of its node's name, or 0
     """
 
     kind: NDArray[np.int8]
@@ -52,6 +53,7 @@ class ParsedTxns(NamedTuple):
     fields: int
     order: NDArray[np.float64]
     stamp: Ints
+    node: Ints
 
 
 class _Piece(NamedTuple):
@@ -75,7 +77,8 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     bounds = split_into_pieces(data, begin, end)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     line_count, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
-    kind, order, stamp = np.empty(line_count, np.int8), np.zeros(line_count), np.zeros(line_count, np.int64)
+    kind, order = np.empty(line_count, np.int8), np.zeros(line_count)
+    stamp, node = np.zeros(line_count, np.int64), np.zeros(line_count, np.int64)
     process, line_first_mop, line_mop_count, line = (np.empty(line_count + extra, np.int64) for extra in (0, 0, 0, 1))
     mops, elements = (
         tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")),
@@ -98,6 +101,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
             line[line_range.start : line_range.stop + 1],
             order[line_range],
             stamp[line_range],
+            node[line_range],
         )
         # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
         piece_arrays = tuple(column[piece_begin // 8 : piece_end // 8] for column in mops), elements[piece_begin // 2 : piece_end // 2]
@@ -113,7 +117,9 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     pieces, fields = _check_pieces(results)
     mops, elements, keys, strings = _merge_pieces(data, pieces, line_first_mop, mops, elements)
     errors = np.concatenate([piece.errors for piece in pieces])
-    return ParsedTxns(kind, process, line_first_mop, line_mop_count, line, errors, mops, elements, keys, strings, fields, order, stamp)
+    return ParsedTxns(
+        kind, process, line_first_mop, line_mop_count, line, errors, mops, elements, keys, strings, fields, order, stamp, node
+    )
 
 
 def _check_pieces(results: list[_Piece | None]) -> tuple[list[_Piece], int]:

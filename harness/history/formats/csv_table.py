@@ -19,6 +19,7 @@ import msgspec
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.util.text_encoding import check_utf8
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
 from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
 from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, IncompleteRowError, parse_cell, parse_message
 from splitbrain.harness.history.formats.csv_columns import (
@@ -42,6 +43,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.history.raw_ops import (
     FIELD_NAMES,
     RawOp,
+    begins_like_date,
     convert_raw_ops,
     drop_truncated_number,
     is_nemesis,
@@ -64,6 +66,7 @@ _QUOTING_HINT = "put each cell that contains the delimiter in double quotes, or 
 _NUMBER_HINT = "save the numbers without thousands separators, and with a decimal comma only if semicolons separate the cells"
 _QUOTED_WORD = re.compile(r"""["']([^\s"']+)(?=["'])""")
 _PLAIN_NUMBER = re.compile(r"\d{1,30}(\.\d+)?", re.ASCII)
+_PLAIN_SECONDS = {mark: re.compile(rf"(0|[1-9]\d{{0,17}})([{mark}]\d+)?", re.ASCII) for mark in ".,"}
 
 
 def recognises(head: bytes) -> bool:
@@ -147,7 +150,9 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str) -> Any:
     if any(names.count(name) > 1 for name in FIELD_NAMES):
         raise Declined("two columns have the same name")
     kind_by_name = dict.fromkeys(FIELD_NAMES, kernels.VALUE) | dict.fromkeys(_TEXT_COLUMNS, kernels.TEXT)
-    kind_by_name |= {"index": kernels.INTEGER, "process": kernels.INTEGER, "time": kernels.TIME, "key": kernels.KEY}
+    seconds_mark = _detect_seconds_mark(data, begin, names, delimiter)
+    time_kind = {"": kernels.TIME, ".": kernels.POINT_SECONDS, ",": kernels.COMMA_SECONDS}[seconds_mark]
+    kind_by_name |= {"index": kernels.INTEGER, "process": kernels.INTEGER, "time": time_kind, "key": kernels.KEY}
     labels = [f',"{name}":'.encode() if name in FIELD_NAMES else b"" for name in names]
     kinds = np.array([kind_by_name.get(name, kernels.IGNORED) for name in names], np.int64)
     columns, growth = (kinds, np.frombuffer(b"".join(labels), np.uint8), np.cumsum([0, *map(len, labels)])), max(map(len, labels)) // 2 + 3
@@ -163,7 +168,7 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str) -> Any:
             pos, output.size = kernels.rewrite_csv_as_json(text, pos, ord(delimiter), columns, cell, forms, output.array, output.size)
             row, pos = _read_row(data, pos, end, delimiter) if pos < end else ([], end)
             if any(map(str.strip, row)):
-                fields = _convert_row(names, row, marks)
+                fields = _convert_row(names, row, marks, seconds_mark)
                 _add_forms(forms, keywords, names, row, fields)
                 if data[pos - 1 : pos] != b"\n" and (len(row) < len(names) or (type(fields.get("value")) is int and data[-1:].isdigit())):
                     raise Declined("its last row may be incomplete")
@@ -174,6 +179,20 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str) -> Any:
     if keywords and not keywords.isdisjoint(_QUOTED_WORD.findall(data.decode(errors="replace"))):
         raise Declined("some of its values are strings with the same letters as a keyword")
     return lines
+
+
+def _detect_seconds_mark(data: bytes, pos: int, names: Sequence[str], delimiter: str) -> str:
+    """Return the decimal mark of the times if the first rows from `pos` on show that they are seconds, and else "".
+
+    Only the mark that is usual with the delimiter counts, since another one changes how the other columns are read.
+    """
+    times, sample_end = list[str](), min(pos + SAMPLE_BYTES, len(data))
+    while pos < sample_end:
+        row, pos = _read_row(data, pos, len(data), delimiter)
+        times += [cell.strip() for name, cell in zip(names, row, strict=False) if name == "time"]
+    (mark,) = choose_marks(set(), set(), delimiter)
+    has_fraction = any(_PLAIN_SECONDS[mark].fullmatch(time) and time.partition(mark)[2].strip("0") for time in times)
+    return mark if has_fraction and list_shown_marks(times) == {mark} else ""
 
 
 def _add_forms(forms: Any, keywords: set[str], names: Sequence[str], row: Sequence[str], fields: Mapping[str, Any]) -> None:
@@ -245,20 +264,25 @@ def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str
         raise Declined("it has a row that is invalid or very long") from error
 
 
-def _convert_row(names: Sequence[str], row: Sequence[str], marks: Mapping[str, Marks]) -> dict[str, Any]:
-    """Return the fields of a row that the kernel left out."""
+def _convert_row(names: Sequence[str], row: Sequence[str], marks: Mapping[str, Marks], seconds_mark: str) -> dict[str, Any]:
+    """Return the fields of a row that the kernel left out. `seconds_mark` is the result of `_detect_seconds_mark`."""
     if any(map(str.strip, row[len(names) :])):
         raise Declined("it has cells beyond the header")
     cells = {name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}
+    seconds = cells.pop("time", "") if seconds_mark else ""
     if any(is_formatted(cell) for name, cell in cells.items() if name in _NUMBER_COLUMNS and not cell.isalnum()):
         raise Declined("its numbers are formatted")  # what their separators mean depends on all rows
     try:
         raw = _parse_row(cells, marks)
     except (ValueError, msgspec.ValidationError) as error:
         raise Declined("it has a row that is not an operation") from error
-    if isinstance(raw.time, str):
+    if seconds:
+        if not _PLAIN_SECONDS[seconds_mark].fullmatch(seconds):
+            raise Declined("only some of its times are plain seconds")
+        raw.time = float(seconds.replace(",", "."))
+    elif isinstance(raw.time, str) and not begins_like_date(raw.time):
         if not _PLAIN_NUMBER.fullmatch(raw.time):
-            raise Declined("its times are not plain numbers")
+            raise Declined("its times are neither dates nor plain numbers")
         raw.time = float(raw.time) if "." in raw.time else int(raw.time)
     raw.process = int(raw.process) if re.fullmatch(r"\d{1,18}", raw.process or "", re.ASCII) else raw.process
     return list_fields(raw)
