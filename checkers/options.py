@@ -11,7 +11,11 @@ from typing import Any
 from splitbrain.harness.core.settings.options import Option
 
 MAX_BUDGET = 10**15  # compiled code counts in 64 bits
-BUDGET_OPTION = Option(2_000_000, "maximum number of configurations in the search for one key", bounds=(0, MAX_BUDGET))
+BUDGET_OPTION = Option(
+    2_000_000,
+    "maximum number of configurations at one place in the search of a key; each operation gives 1/10,000 of it back",
+    bounds=(0, MAX_BUDGET),
+)
 KEYED_OPTION = Option("auto", "key format: auto (detect) or tuple (every value is [key, value])", ("auto", "tuple"))
 FAILED_CAS_OPTION = Option(
     "nothing", "what a failed cas shows: nothing, or that it observes another value than expected", ("nothing", "observes")

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation
 from splitbrain.checkers.linearizable.prepared import (
     BEAM_WIDTHS,
     MAX_CRASHED_FOR_DIRECT_SEARCH,
     UNNEEDED,
-    OutOfBudget,
     Prepared,
     Stuck,
     find_last_needed,

@@ -44,6 +44,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from splitbrain.checkers.budget import OPS_PER_REFILL
 from splitbrain.harness.compiled.kernels import njit
 
 READ, WRITE, CAS, NOT = 0, 1, 2, 3  # NOT is a failed cas, which saw any value but A
@@ -243,8 +244,8 @@ def _expand(row, turn, target, now, bit, writes, guard, beam, shift, last, reade
 def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: ignore[no-untyped-def]
     """Search for a linearization of the events. The module's docstring describes the arguments.
 
-    Return (FOUND, STUCK or SPENT; the event; configurations expanded; whether the beam dropped any; if STUCK, the states possible before
-    it).
+    Return (FOUND, STUCK or SPENT; the event; how much of the budget is used; whether the beam dropped any; if STUCK, the states possible
+    before it).
     """
     value_count, kinds = len(last), len(crashed)
     guard = np.int64(0)
@@ -265,7 +266,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     # The first frontier is the initial state, with nothing applied, satisfied or used.
     front, front_size = np.zeros((1, 6), np.int64), 1
     front[0, STATE], front[0, ALIVE] = initial, 1
-    spent = 0
+    spent = refilled = 0  # as in checkers/budget.py; `spent` only grows, since it also numbers the expansions
     for e in range(len(events)):
         op, now = events[e, 1], events[e, 2]
         # Invocations only update the bookkeeping. No op is applied until a return requires it.
@@ -296,8 +297,8 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
             if rows_r[row, ALIVE] == 1 and not read_is_done:
                 rows_r, rows_a = _reserve(rows_r, meta_r, count + kinds), _reserve(rows_a, meta_a, count + kinds)
                 spent += 1
-                if spent > budget:
-                    return SPENT, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
+                if spent - refilled > budget:
+                    return SPENT, e, spent - refilled, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
                 _expand(row, spent, op, now, bit, writes, guard, beam, shift, last, readers, cas_from, writers, cas_source, ops, pending,
                     count,
                         tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
@@ -306,11 +307,11 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
         if meta_a[SIZE] == 0:
             for i in range(front_size):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
-            return STUCK, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
+            return STUCK, e, spent - refilled, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
         # The arrived configurations are the new frontier.
-        front_size = meta_a[SIZE]
+        front_size, refilled = meta_a[SIZE], min(spent, refilled + budget // OPS_PER_REFILL)
         front = rows_a[:front_size].copy()
         _clear(heads_r, rows_r, meta_r)
         _clear(heads_a, rows_a, meta_a)
         count = _mark_returned(ops, op, bit, readers, cas_from, writers, pending, count)
-    return FOUND, len(events), spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
+    return FOUND, len(events), spent - refilled, meta_r[TRUNCATED] + meta_a[TRUNCATED], states

@@ -39,10 +39,6 @@ class Stuck(NamedTuple):
     pending: list[Operation]
 
 
-class OutOfBudget(Exception):
-    """The search needs more configurations than its budget allows."""
-
-
 def step(state: Any, op: Operation) -> tuple[bool, Any]:
     """Return (whether the operation is legal in the state, the state afterwards)."""
     if op.f == READ:

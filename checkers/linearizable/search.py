@@ -45,13 +45,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from splitbrain.checkers.budget import Budget, OutOfBudget
 from splitbrain.checkers.linearizable.crashed import CrashedOps, Uses
 from splitbrain.checkers.linearizable.operations import APPEND, FAILED_CAS, HELD, READ, WRITE, Operation
 from splitbrain.checkers.linearizable.prepared import (
     BEAM_WIDTHS,
     MAX_CRASHED_FOR_DIRECT_SEARCH,
     UNNEEDED,
-    OutOfBudget,
     Prepared,
     Stuck,
     find_last_needed,
@@ -74,19 +74,20 @@ def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_00
     """
     prepared = prepare(operations)
     if exact or budget <= MAX_PYTHON_CONFIGS:
-        return _search_in_python(operations, prepared, initial, budget, exact)
+        return _search_in_python(operations, prepared, initial, Budget(budget), exact)
+    # The first attempts have no allowance, since the compiled search is faster on a long key too.
     with suppress(OutOfBudget):
-        return _search_in_python(operations, prepared, initial, MAX_PYTHON_CONFIGS, exact)
+        return _search_in_python(operations, prepared, initial, Budget(MAX_PYTHON_CONFIGS), exact)
     # No kernel searches a key with appends, so that one gets the whole budget in Python below.
     if not any(op.f == APPEND for op in operations) and _should_avoid_compiling():
         with suppress(OutOfBudget):
-            return _search_in_python(operations, prepared, initial, min(budget, MAX_UNCOMPILED_CONFIGS), exact)
+            return _search_in_python(operations, prepared, initial, Budget(min(budget, MAX_UNCOMPILED_CONFIGS)), exact)
     from splitbrain.checkers.linearizable.compiled import SPEEDUP, compiled_search, search_depth_first
 
     usable, stuck = search_depth_first(operations, prepared, initial, SPEEDUP * budget)
     if not usable:
         usable, stuck = compiled_search(operations, prepared, initial, budget)
-    return stuck if usable else _search_in_python(operations, prepared, initial, budget, exact)
+    return stuck if usable else _search_in_python(operations, prepared, initial, Budget.with_allowance(budget), exact)
 
 
 def _should_avoid_compiling() -> bool:
@@ -111,7 +112,7 @@ def search_briefly(operations: Sequence[Operation], initial: Any, budget: int) -
     return stuck is None if is_decided else None
 
 
-def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int, exact: bool) -> Stuck | None:
+def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: Budget, exact: bool) -> Stuck | None:
     """Run the cheap passes, if there are many crashed operations, and then the complete search. All passes share the budget."""
     _, kinds, events = prepared
     crashed_count = sum(op_number < 0 for _, _, op_number in events)
@@ -123,14 +124,12 @@ def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initi
         stuck = _run_pass(prepared, unlimited_pass, initial)
         if stuck is not None:
             return stuck
-        budget = unlimited_pass.budget
         for beam in BEAM_WIDTHS:
             beam_pass = _Search(CrashedOps(kinds, crashed_count, beam=beam), liveness, has_appends, budget)
             stuck = _run_pass(prepared, beam_pass, initial)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
             if stuck is None or not beam_pass.crashed.truncated:
                 return stuck
-            budget = beam_pass.budget
     return _run_pass(prepared, _Search(CrashedOps(kinds, crashed_count), liveness, has_appends, budget), initial)
 
 
@@ -164,6 +163,7 @@ def _run_pass(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck |
             others = [other for other in search_pass.pending.values() if other is not op]
             others += [kind for kind, count in zip(kinds, search_pass.crashed.available, strict=True) if count]
             return Stuck(op, [state for _, state in states[:10]], others)
+        search_pass.budget.refill()
         del search_pass.pending[bit]
         free_bits.append(bit)
     return None
@@ -211,7 +211,7 @@ class _Search:
         satisfied_cache  state -> (mask of the `read_only` ops that are legal in it, mask of the writes of that value)
     """
 
-    def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, has_appends: bool, budget: int) -> None:
+    def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, has_appends: bool, budget: Budget) -> None:
         self.crashed, self.liveness, self.budget = crashed, liveness, budget
         self.pending: dict[int, Operation] = {}  # slot bit -> op
         self.strings = has_appends
@@ -245,9 +245,7 @@ class _Search:
         for config in waiting:  # `enter` appends to this list
             if not reached.contains(config):
                 continue  # it has been subsumed since
-            self.budget -= 1
-            if self.budget < 0:
-                raise OutOfBudget
+            self.budget.spend()
             was_satisfied = bool(config[2] & bit)
             for after in self._successors(config, bit):
                 enter(*after, was_satisfied)

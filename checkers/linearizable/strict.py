@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.explanation import describe_next_ops, explain_conflict, explain_stuck
 from splitbrain.checkers.linearizable.operations import (
@@ -25,7 +26,7 @@ from splitbrain.checkers.linearizable.operations import (
     operations_by_key,
     thaw,
 )
-from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
+from splitbrain.checkers.linearizable.prepared import Stuck
 from splitbrain.checkers.linearizable.search import MAX_PYTHON_CONFIGS, search, search_briefly
 from splitbrain.checkers.linearizable.window import shrink_window
 from splitbrain.checkers.linearizable.zones import Conflict, find_zone_conflict

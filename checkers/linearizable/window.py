@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation
-from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
+from splitbrain.checkers.linearizable.prepared import Stuck
 from splitbrain.checkers.linearizable.search import search
 from splitbrain.harness.core.util.minimize import minimize
 

@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.monitors import priority_queue, queue, set_object, stack
@@ -195,7 +196,6 @@ class Monitor:
         """Check a part with the complete search, and return its anomaly or None. Raises Undecided."""
         from splitbrain.checkers.objects.checker import judge_object
         from splitbrain.checkers.objects.models import make_model
-        from splitbrain.checkers.objects.search import OutOfBudget
 
         settings: dict[str, Any] = {"smallest_first": True} if self.smallest_first else {}
         witness = {"rule": "search", "model": self.object_, "settings": settings, "keyed": self.keyed, "failed_cas": "nothing"}
@@ -340,7 +340,7 @@ class SetObject(Monitor):
     def _conflict(self, acts: Sequence[Act]) -> Conflict | None:
         try:
             return set_object.find_conflict(acts, self.budget)
-        except set_object.OutOfBudget:
+        except OutOfBudget:
             raise Undecided from None
 
 

@@ -21,18 +21,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.checkers.budget import Budget
 from splitbrain.checkers.linearizable.operations import INFINITY
 from splitbrain.checkers.monitors.operations import ADD, CONTAINS, REMOVE, Act
 from splitbrain.checkers.monitors.table import Conflict
 
 
-class OutOfBudget(Exception):
-    """The search needs more configurations than its budget allows."""
-
-
 def find_conflict(acts: Sequence[Act], budget: int) -> Conflict | None:
     """Return a conflict, or None if the operations on one element have an order. Raises OutOfBudget."""
-    return _check_bounds(acts) if _is_changed_once(acts) else _search(acts, budget)
+    return _check_bounds(acts) if _is_changed_once(acts) else _search(acts, Budget.with_allowance(budget))
 
 
 def _is_changed_once(acts: Sequence[Act]) -> bool:
@@ -74,7 +71,7 @@ def _check_bounds(acts: Sequence[Act]) -> Conflict | None:
     return None
 
 
-def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
+def _search(acts: Sequence[Act], budget: Budget) -> Conflict | None:
     """Search for an order, advancing a frontier of configurations at each return. Return a conflict if it becomes empty."""
     events = sorted([(act.call, 0, number) for number, act in enumerate(acts)] + [(act.ret, 1, number) for number, act in enumerate(acts)])
     pending: list[int] = []
@@ -89,11 +86,10 @@ def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
         # An op returns. Apply pending ops to each configuration until this one has taken effect.
         reached, waiting = set(frontier), sorted(frontier, key=lambda config: (config[0], sorted(config[1])))
         frontier = set()
+        budget.refill()
         while waiting:
             present, applied = waiting.pop()
-            budget -= 1
-            if budget < 0:
-                raise OutOfBudget
+            budget.spend()
             # Read-only ops whose answer fits take effect at once, which forbids nothing.
             applied = applied.union(other for other in pending if is_read_only(acts[other]) and _step(present, acts[other]) is present)
             if number in applied:

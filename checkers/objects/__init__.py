@@ -81,7 +81,6 @@ __getattr__ = lazy_getattr(
     Linearizable="checker",
     judge_object="checker",
     make_model="models",
-    OutOfBudget="search",
     Stuck="search",
     search_model="search",
     verify_witness="verifier",

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from splitbrain.checkers import signatures
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
@@ -24,10 +25,11 @@ from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 from splitbrain.checkers.objects.order import describe_longest_order
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
-from splitbrain.checkers.objects.search import DEFAULT_BUDGET, OutOfBudget, search_model
+from splitbrain.checkers.objects.search import DEFAULT_BUDGET, search_model
 from splitbrain.checkers.objects.window import shrink_window
 from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
+from splitbrain.harness.compiled.policy import use_kernels
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -82,6 +84,8 @@ class Linearizable:
             return Verdict.unknown(
                 "no-real-time", "the history records only the order within each session, so real-time order cannot be checked"
             )
+        if (group_count := self._count_linearizable_groups(history)) is not None:
+            return Verdict(True, holds=["linearizable"], facts={"keys": 1, "objects": group_count})
         suspects = self._find_suspects(history)
         checked = apply_nil_option(history, self.nil) if suspects is None else suspects.history
         objects = partition_history(checked, get_vocabulary(self.model), self.model, self.keyed, self.failed_cas)
@@ -113,6 +117,15 @@ class Linearizable:
                 facts=facts,
             )
         return Verdict(True, holds=["linearizable"], facts=facts)
+
+    def _count_linearizable_groups(self, history: History) -> int | None:
+        """Return the number of objects of a large multi-register history if the arrays prove it linearizable, and else None."""
+        is_plain = self.model_name == "multi-register" and not self.model.initial and (self.nil, self.keyed) == ("value", "auto")
+        if history.txns is None or not is_plain or not use_kernels():
+            return None
+        from splitbrain.checkers.objects.register_groups import count_linearizable_groups
+
+        return count_linearizable_groups(history.txns, self.budget)
 
     def _find_suspects(self, history: History) -> Suspects | None:
         """Return the locks of a large history that the arrays do not prove linearizable, or None if all objects must be searched."""
@@ -175,10 +188,15 @@ def judge_object(
     `witness` is the start of the anomaly's witness. It must have model, settings, keyed and failed_cas, as in
     `Linearizable.get_witness_settings`.
     """
-    stuck = search_model(operations, model, budget)
-    if stuck is None:
+    suspects = model.select_violation(operations)
+    if suspects is not None and not suspects:
         return None
-    window = shrink_window(operations, stuck, model)
+    # A violation that the model has selected is searched too, to find the place where it shows.
+    stuck = search_model(suspects or operations, model, budget)
+    if stuck is None:
+        assert suspects is None, "the operations that a model selects as a violation have no linearization"
+        return None
+    window = shrink_window(suspects or operations, stuck, model, has_all_parts=suspects is None or len(suspects) == len(operations))
     next_ops = describe_next_ops(window, model)
     indices = sorted({index for op in window.operations for index in (op.index, op.done) if index >= 0})
     details = {

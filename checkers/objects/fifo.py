@@ -30,9 +30,10 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.budget import Budget
 from splitbrain.checkers.linearizable.operations import INFINITY
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.checkers.objects.search import Budget, Stuck
+from splitbrain.checkers.objects.search import Stuck
 
 NONE = -1
 
@@ -120,6 +121,7 @@ class _QueueSearch:
                 others = [other for other in self.pending.values() if other is not op]
                 return Stuck(op, [], [], others)
             frontier = next_frontier
+            self.effort.refill()
             if bit:
                 del self.pending[bit]
                 free_bits.append(bit)

@@ -4,19 +4,26 @@ An *act* is an operation as the model sees it: function, argument and result, wi
 
 The search takes the same steps over and over, so a repeated step should be a table lookup. This requires that a model's `step` depends only
 on its two arguments.
+
+A long history keeps reaching new states and never returns to most old ones. So a search asks `is_full` between its steps, and then names
+the states that it still needs (`keep_only`). The cache first grows to twice their size, so forgetting takes amortized constant time.
 """
 
 from __future__ import annotations
 
 import copy
 import traceback
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable, Sized
 from typing import Any
 
 from splitbrain.checkers.linearizable.operations import freeze, thaw
 from splitbrain.checkers.objects.model import Act, Model, make_act
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+
+# The size of the cache counts the elements of its states and its stored answers. Each takes about 100 bytes.
+MAX_CACHE_SIZE = 400_000
+EMPTY_STATE_SIZE, USERS_STATE_SIZE = 4, 100  # a state of a user's model may be nested, so its size is assumed
 
 
 class MemoizedModel:
@@ -43,6 +50,7 @@ class MemoizedModel:
         self._commuting: dict[tuple[int, int], bool] = {}
         self._helping: dict[tuple[int, int, int], bool] = {}
         self._state_key: Callable[[Any], Hashable] = (lambda state: state) if model.typed else make_state_key
+        self._size = self._kept_size = 0
 
     def intern_act(self, op: Operation) -> int:
         """Return the number of an operation's act. Equal acts have equal numbers."""
@@ -72,7 +80,27 @@ class MemoizedModel:
             state_id = self._state_ids[state_key] = len(self.states)
             self.states.append(value)
             self.steps.append({})
+            self._size += self._measure_state(value)
         return state_id
+
+    def _measure_state(self, value: Any) -> int:
+        if not self.model.typed:
+            return USERS_STATE_SIZE
+        return EMPTY_STATE_SIZE + (len(value) if isinstance(value, Sized) else 0)
+
+    def is_full(self) -> bool:
+        """Return whether it is time to call `keep_only`."""
+        return self._size > MAX_CACHE_SIZE + 2 * self._kept_size
+
+    def keep_only(self, states: Iterable[int]) -> dict[int, int]:
+        """Forget all other states, and all stored answers. Return the new number of each of these states by its former one."""
+        kept = {state: self.states[state] for state in states}
+        for table in (self.states, self.steps, self._state_ids, self._commuting, self._helping):
+            table.clear()
+        self._size = 0
+        numbers = {state: self.intern_state(value) for state, value in kept.items()}
+        self._kept_size = self._size
+        return numbers
 
     def step(self, state: int, act_id: int) -> tuple[int, ...]:
         """Compute and cache the states after an act. Raise UsageError if the model breaks its contract."""
@@ -91,6 +119,7 @@ class MemoizedModel:
                 act_id, f"`reads` declares the operation read-only, but step turns {value!r} into {self.states[next_states[0]]!r}"
             )
         self.steps[state][act_id] = next_states
+        self._size += 1
         return next_states
 
     def commute(self, one: int, other: int) -> bool:
@@ -101,6 +130,7 @@ class MemoizedModel:
             both_read_only = self.is_read[one] and self.is_read[other]
             commutes = both_read_only or bool(self._call_model(one, "commute", self.model.commute, self.views[one], self.views[other]))
             self._commuting[key] = commutes
+            self._size += 1
         return commutes
 
     def helps(self, state: int, crashed: int, wanted: int) -> bool:
@@ -110,6 +140,7 @@ class MemoizedModel:
         if may_help is None:
             answer = self._call_model(crashed, "helps", self.model.helps, self.states[state], self.views[crashed], self.views[wanted])
             may_help = self._helping[key] = bool(answer)
+            self._size += 1
         return may_help
 
     def _call_model(self, act_id: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:

@@ -134,6 +134,13 @@ class Model:
         """
         return None
 
+    def select_violation(self, operations: Sequence[Operation]) -> Sequence[Operation] | None:
+        """Decide a whole history without a search: return [] if it has an order, and else its operations on some parts that have none.
+
+        Return None if the search must decide.
+        """
+        return None
+
     def state_text(self, state: Any) -> str:
         """Describe a state, such as `holds [1, 2]`."""
         return f"is {show(state)}"

@@ -23,7 +23,8 @@ These reductions lose no solution:
 
 If crashed operations lead to many configurations, cheaper passes are tried. If a beam search, which keeps only a few configurations per
 state, reaches the end, there is an order. If even an unlimited supply of every crashed operation does not help, there is none.
-The search gives up when it exceeds its budget of configurations.
+The search gives up when it exceeds its budget of configurations, which each return refills a little (checkers/budget.py). States that the
+frontier no longer has are forgotten, so they do not add up either.
 
 Source: Lowe, Testing for linearizability, CCPE 2017. The reductions are our own, and are checked against brute force.
 """
@@ -33,54 +34,27 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import chain
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.budget import Budget, OutOfBudget
 from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
-from splitbrain.checkers.objects.operations import UNKNOWN, Operation
+from splitbrain.checkers.objects.operations import Operation
 from splitbrain.checkers.objects.supply import CrashedSupply
+from splitbrain.checkers.objects.task import Task
 from splitbrain.checkers.options import BUDGET_OPTION
 
 DEFAULT_BUDGET: int = BUDGET_OPTION.default
 FIRST_PASS_BUDGET = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
 MAX_SNAPSHOT_CONFIGS = 17  # configurations remembered per return, as possible starts of a window
+RETURNS_PER_CHECKPOINT = 100
+MAX_STARTS = 8  # of a window; more would not help a reader
 BEAM_BUDGET = 60_000  # budget of a beam search, per unit of its width
 BEAM_WIDTHS = (2, 12)  # counts of used crashed ops that a beam search keeps per state and mask
 UNLIMITED_PASS_BUDGET = 200_000  # budget of the pass with unlimited crashed ops
-UNLIMITED_PASS_MAX_STATES = 3_000  # states that this pass may reach; there could be infinitely many
+UNLIMITED_PASS_MAX_STATES = 3_000  # states that this pass may reach at one return; there could be infinitely many
 Config = tuple[int, int, int]  # state, mask of pending ops that have taken effect, crashed ops used
-Event = tuple[int, bool, int]  # position, is a return, completed op (or -1 - kind of crashed op)
-
-
-class Stuck(NamedTuple):
-    """The point where the search fails: no order explains the return of `op`.
-
-    before   the states in the frontier just before that return
-    reached  those, and all states that other pending operations can lead to
-    pending  the other pending operations, and one example of each kind of crashed operation invoked so far
-    """
-
-    op: Operation
-    before: list[Any]
-    reached: list[Any]
-    pending: list[Operation]
-
-
-class OutOfBudget(Exception):
-    """The search needs more configurations than its budget allows."""
-
-
-class Budget:
-    """The remaining budget of a search. Expanding a configuration costs one."""
-
-    def __init__(self, budget: int) -> None:
-        self.left = budget
-
-    def spend(self) -> None:
-        """Deduct one, and raise OutOfBudget if nothing was left."""
-        self.left -= 1
-        if self.left < 0:
-            raise OutOfBudget
 
 
 class Start(NamedTuple):
@@ -88,6 +62,22 @@ class Start(NamedTuple):
 
     state: Any
     acted: frozenset[int] = frozenset()
+
+
+class Stuck(NamedTuple):
+    """The point where the search fails: no order explains the return of `op`.
+
+    before      the states in the frontier just before that return
+    reached     those, and all states that other pending operations can lead to
+    pending     the other pending operations, and one example of each kind of crashed operation invoked so far
+    checkpoint  if the history is long, a position shortly before that return, and the few configurations that were possible then
+    """
+
+    op: Operation
+    before: list[Any]
+    reached: list[Any]
+    pending: list[Operation]
+    checkpoint: tuple[int, list[Start]] | None = None
 
 
 def search_model(
@@ -102,26 +92,25 @@ def search_model(
     """Return None if the operations on one object have a linearization, else the point where every order gets stuck.
 
     operations  in order of invocation
-    budget      how many configurations may be expanded; 1,000,000 take some seconds
+    budget      how many configurations may be expanded at one place; 1,000,000 take some seconds
     starts      the configurations at position `begin`, instead of the model's initial state; all operations must return later
     exact       skip the cheaper passes, so that the states in `Stuck` are exact
 
     Raises OutOfBudget; or HistoryError or UsageError, naming the operation, if its values do not fit the model or the model fails.
     The worst-case cost is operations × states × 2^pending × incomparable counts of crashed operations.
     """
-    remaining_budget = budget if isinstance(budget, Budget) else Budget(budget)
+    remaining_budget = budget if isinstance(budget, Budget) else Budget.with_allowance(budget)
     if model.own_search is not None and starts is None and not exact:
         stuck: Stuck | None = model.own_search(operations, remaining_budget)
         return stuck
-    task = _Task(operations, MemoizedModel(model))
+    task = Task(operations, MemoizedModel(model))
     if starts is None:
         starts = [Start(model.initial)]
-    crashed_count = sum(op_number < 0 for _, _, op_number in task.events)
+    crashed_count = len(task.crashed_calls)
 
     def run_pass(supply: CrashedSupply, max_configs: int) -> Stuck | None:
         """Run one pass with at most `max_configs` of the budget, and refund what it does not use."""
-        pass_budget = Budget(min(max_configs, remaining_budget.left))
-        remaining_budget.left -= pass_budget.left
+        pass_budget = remaining_budget.take_share(max_configs)
         try:
             return _Search(task, supply, pass_budget).run(starts, begin)
         finally:
@@ -149,65 +138,18 @@ def search_model(
 
 
 def find_starts(
-    operations: Sequence[Operation], model: Model, remaining_budget: Budget, until: int, limit: int
+    operations: Sequence[Operation], model: Model, remaining_budget: Budget, starts: Sequence[Start], begin: int, until: int, limit: int
 ) -> list[tuple[int, list[Start]]]:
     """Return (position, configurations right after it) for each of the last `limit` returns up to position `until`.
 
-    If the operations have no order, the list ends where the search gets stuck. Raises OutOfBudget.
+    `starts` and `begin` are as for `search_model`. If the operations have no order, the list ends where the search gets stuck.
+    Raises OutOfBudget.
     """
-    task = _Task(operations, MemoizedModel(model))
-    crashed_count = sum(at < 0 for _, _, at in task.events)
-    search = _Search(task, CrashedSupply(len(task.kinds), crashed_count), remaining_budget)
+    task = Task(operations, MemoizedModel(model))
+    search = _Search(task, CrashedSupply(len(task.kinds), len(task.crashed_calls)), remaining_budget)
     search.snapshots, search.until = deque(maxlen=limit), until
-    search.run([Start(model.initial)], -1)
+    search.run(starts, begin)
     return list(search.snapshots)
-
-
-class _Task:
-    """The input of a search. An *act* is an operation without its positions, numbered by `machine`; crashed ops of one act are a *kind*.
-
-    completed, act   the completed operations, and the act of each
-    kinds, examples  kind -> its act, and one of its operations
-    events           the calls and returns in order
-    """
-
-    def __init__(self, operations: Sequence[Operation], machine: MemoizedModel) -> None:
-        self.machine = machine
-        self.completed: list[Operation] = []
-        self.act: list[int] = []
-        self.kinds: list[int] = []  # acts of crashed ops
-        self.examples: list[Operation] = []
-        self.events: list[Event] = []
-        acts = [machine.intern_act(op) for op in operations]
-        crashed = {at for at, op in enumerate(operations) if op.crashed and not machine.is_read[acts[at]]}
-        crashed = _drop_needless(crashed, operations, acts, machine)
-        kind_of: dict[int, int] = {}
-        for at, op in enumerate(operations):
-            if at in crashed:
-                kind = kind_of.setdefault(acts[at], len(self.kinds))
-                if kind == len(self.kinds):
-                    self.kinds.append(acts[at])
-                    self.examples.append(op)
-                self.events.append((op.call, False, -1 - kind))
-            elif not op.crashed:
-                self.events += [(op.call, False, len(self.completed)), (op.ret, True, len(self.completed))]
-                self.completed.append(op)
-                self.act.append(acts[at])
-        self.events.sort()
-        self.has_known_results = any(op.result is not UNKNOWN for op in self.examples)  # only in a window: ops that return after it
-
-
-def _drop_needless(crashed: set[int], operations: Sequence[Operation], acts: Sequence[int], machine: MemoizedModel) -> set[int]:
-    """Return the crashed operations without the needless ones. Dropping one can make others needless, so this repeats until none is."""
-    model = machine.model
-    while True:
-        observed = frozenset(
-            value for i, op in enumerate(operations) if not op.crashed or i in crashed for value in model.observes(machine.views[acts[i]])
-        )
-        useful = {i for i in crashed if not model.needless(machine.views[acts[i]], observed)}
-        if useful == crashed:
-            return crashed
-        crashed = useful
 
 
 class _Pending(NamedTuple):
@@ -221,10 +163,11 @@ class _Pending(NamedTuple):
 class _Search:
     """One pass over the events, with its pending operations and its frontier.
 
-    If `snapshots` is set, it collects the frontier after each return up to position `until`.
+    If `snapshots` is set, it collects the frontier after each return up to position `until`. `checkpoints` always has the last two
+    small frontiers that were noted, at least RETURNS_PER_CHECKPOINT returns apart.
     """
 
-    def __init__(self, task: _Task, supply: CrashedSupply, remaining_budget: Budget) -> None:
+    def __init__(self, task: Task, supply: CrashedSupply, remaining_budget: Budget) -> None:
         self.task, self.supply, self.effort = task, supply, remaining_budget
         self.machine = task.machine
         self.open: dict[int, int] = {}  # bit -> index of the operation in `task.completed`
@@ -235,17 +178,21 @@ class _Search:
         self.free: list[int] = []
         self.snapshots: deque[tuple[int, list[Start]]] | None = None
         self.until = -1
+        self.checkpoints: deque[tuple[int, list[Start]]] = deque(maxlen=2)
+        self.returns_since_checkpoint = 0
         self.can_commute = self.machine.model.__class__.commute is not Model.commute
 
     def run(self, starts: Sequence[Start], begin: int) -> Stuck | None:
         """Process all events, starting from `starts` at position `begin`. Return where the search gets stuck, or None."""
-        events, first = self.task.events, 0
+        events = self.task.iter_events()
         # Up to `begin` there are only calls. Register them first, because the starts refer to the ops pending then.
-        while first < len(events) and events[first][0] <= begin:
-            self._call(events[first][2])
-            first += 1
+        for event in events:
+            if event[0] > begin:
+                events = chain([event], events)
+                break
+            self._call(event[2])
         self.frontier = list(dict.fromkeys(self._config(start) for start in starts))
-        for now, is_return, op_number in events[first:]:
+        for now, is_return, op_number in events:
             if not is_return:
                 self._call(op_number)
                 continue
@@ -257,11 +204,26 @@ class _Search:
             del self.open[bit]
             self.free.append(bit)
             self._sort_pending()
-            if self.snapshots is not None and now <= self.until:
-                # The counts of used crashed ops are forgotten, which only allows more from this start.
-                distinct = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
-                self.snapshots.append((now, [self._start(state, mask) for state, mask in [*distinct][:MAX_SNAPSHOT_CONFIGS]]))
+            self._note_starts(now)
+            self.effort.refill()
+            if self.machine.is_full():
+                numbers = self.machine.keep_only(state for state, _, _ in self.frontier)
+                self.frontier = [(numbers[state], mask, used) for state, mask, used in self.frontier]
         return None
+
+    def _note_starts(self, now: int) -> None:
+        """Add the frontier after the return at `now` to the snapshots and the checkpoints, if they want it."""
+        if self.snapshots is not None and now <= self.until:
+            self.snapshots.append((now, self._list_starts()))
+        self.returns_since_checkpoint += 1
+        if self.returns_since_checkpoint >= RETURNS_PER_CHECKPOINT and len(self.frontier) <= MAX_STARTS:
+            self.checkpoints.append((now, self._list_starts()))
+            self.returns_since_checkpoint = 0
+
+    def _list_starts(self) -> list[Start]:
+        """Return the first configurations of the frontier. The counts of used crashed ops are forgotten, which only allows more."""
+        distinct = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
+        return [self._start(state, mask) for state, mask in [*distinct][:MAX_SNAPSHOT_CONFIGS]]
 
     def _call(self, op_number: int) -> None:
         """Handle a call: make a completed operation pending or, for a negative number, make one more crashed operation available."""
@@ -306,7 +268,8 @@ class _Search:
         reached = [states[state] for state in dict.fromkeys(state for state, _ in self.round.reached)]
         others = [self.task.completed[other] for other in self.open.values() if other != op_number]
         kinds = [op for op, count in zip(self.task.examples, self.supply.available, strict=True) if count]
-        return Stuck(self.task.completed[op_number], before, reached, sorted(others, key=lambda op: op.call) + kinds)
+        pending = sorted(others, key=lambda op: op.call) + kinds
+        return Stuck(self.task.completed[op_number], before, reached, pending, self.checkpoints[0] if self.checkpoints else None)
 
 
 class _Round:
@@ -374,7 +337,7 @@ class _Round:
             if used not in reached[state, mask]:
                 continue  # it has been subsumed since
             remaining_budget.spend()
-            if boundless and len(steps) > UNLIMITED_PASS_MAX_STATES:
+            if boundless and len(self.legal_reads) > UNLIMITED_PASS_MAX_STATES:
                 raise OutOfBudget
             cached_steps = steps[state]
             for op_bit, act, earlier_equal in self.changing:

@@ -16,17 +16,18 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
+from splitbrain.checkers.budget import Budget, OutOfBudget
 from splitbrain.checkers.linearizable.operations import AFTER_WINDOW
 from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
-from splitbrain.checkers.objects.search import Budget, OutOfBudget, Start, Stuck, find_starts, search_model
+from splitbrain.checkers.objects.search import MAX_STARTS, Start, Stuck, find_starts, search_model
 from splitbrain.harness.core.util.minimize import minimize
 
 MAX_SEARCHES = 300
 MAX_CONFIGS = 60_000  # for all searches together
 MAX_START_CANDIDATES = 200  # the window may begin after one of this many last returns
-MAX_STARTS = 8  # more would not help a reader
+MAX_OPS_FROM_START = 2_000  # MAX_CONFIGS does not suffice to shrink more, so they are first cut at the search's checkpoint
 SMALL_WINDOW_OPS = 4  # a window of up to this many ops is not shrunk further
 
 
@@ -44,17 +45,22 @@ class Window(NamedTuple):
     stuck: Stuck
 
 
-def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Window:
+def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model, *, has_all_parts: bool = True) -> Window:
     """Return a small window of one object's operations. `stuck` is where the search of all of them got stuck.
 
-    The cost is bounded by MAX_CONFIGS.
+    Unless `has_all_parts`, they are only those on some parts of the object. The cost is bounded by MAX_CONFIGS.
     """
     end = stuck.op.ret
     # Cut the history at the failing return. Ops that are pending then count as crashed.
     prefix = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
     shrinker = _Shrinker(prefix, stuck, model)
+    if not has_all_parts:
+        shrinker.note_parts()
     if len(shrinker.kept) > SMALL_WINDOW_OPS:
         shrinker.leave_out_parts()
+        # The checkpoint's states have all the parts that were searched.
+        if len(shrinker.kept) == len(prefix) > MAX_OPS_FROM_START:
+            shrinker.begin_at_checkpoint()
         shrinker.leave_out_reads()
     if len(shrinker.kept) > SMALL_WINDOW_OPS:
         shrinker.begin_later()
@@ -110,7 +116,11 @@ class _Shrinker:
         ]
         self._leave_out(other_parts, lambda op: self.part[op.call])
         if len(self.kept) < size_before:
-            self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
+            self.note_parts()
+
+    def note_parts(self) -> None:
+        """Record that the window has only the parts that the kept operations concern."""
+        self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
 
     def leave_out_reads(self) -> None:
         """Try to drop the read-only operations, except the one at which the search got stuck."""
@@ -129,11 +139,17 @@ class _Shrinker:
 
         minimize(items, fails_with, lambda: self.tries > 0)
 
+    def begin_at_checkpoint(self) -> None:
+        """Try to start the window at the position that the search has noted shortly before it got stuck."""
+        if self.stuck.checkpoint is not None:
+            self.effort, self.tries = Budget(MAX_CONFIGS), MAX_SEARCHES  # what was spent on all operations has gained nothing
+            self._begin_at(*self.stuck.checkpoint)
+
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""
         budget = Budget(min(20 * len(self.kept) + 500, self.effort.left))
         try:
-            snapshots = find_starts(self.kept, self.model, budget, self.stuck.op.call, MAX_START_CANDIDATES)
+            snapshots = find_starts(self.kept, self.model, budget, self.starts, self.begin, self.stuck.op.call, MAX_START_CANDIDATES)
         except OutOfBudget:
             return
         # Try the latest returns one by one, then go back in growing steps.
@@ -141,10 +157,15 @@ class _Shrinker:
         while returns_back <= len(snapshots):
             now, starts = snapshots[-returns_back]
             returns_back += 1 + returns_back // 3
-            after = [op for op in self.kept if op.ret > now]
-            if len(starts) <= MAX_STARTS and len(after) < len(self.kept) and self.fails(after, starts, now):
-                self.kept, self.starts, self.begin = after, starts, now
+            if len(starts) <= MAX_STARTS and self._begin_at(now, starts):
                 return
+
+    def _begin_at(self, now: int, starts: list[Start]) -> bool:
+        """Drop the operations that had returned by `now`, if the others have no order from these starts. Return whether they were."""
+        after = [op for op in self.kept if op.ret > now]
+        if is_shorter := len(after) < len(self.kept) and self.fails(after, starts, now):
+            self.kept, self.starts, self.begin = after, starts, now
+        return is_shorter
 
     def find_stuck(self) -> Stuck:
         """Return where the window gets stuck, with exact states if they are cheap to compute."""

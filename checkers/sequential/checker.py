@@ -19,9 +19,9 @@ from collections.abc import Iterator
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.conventions import apply_nil_option, suggest_register_assumptions
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, freeze, thaw
-from splitbrain.checkers.linearizable.prepared import OutOfBudget
 from splitbrain.checkers.models import load_model_table, weakest
 from splitbrain.checkers.options import (
     BUDGET_OPTION,
@@ -59,7 +59,7 @@ class _MemoryModelChecker:
         "keyed": KEYED_OPTION,
         "initial": INITIAL_OPTION,
         "nil": NIL_OPTION,
-        "budget": BUDGET_OPTION._replace(default=300_000, doc="maximum number of states in the search"),
+        "budget": BUDGET_OPTION._replace(default=300_000, doc="maximum number of states at one place in the search"),
     }
     demands: ClassVar[tuple[str, ...]] = ("one_order", "failed_cas")
 

@@ -29,8 +29,9 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Any
 
+from splitbrain.checkers.budget import Budget
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ
-from splitbrain.checkers.linearizable.prepared import OutOfBudget, step
+from splitbrain.checkers.linearizable.prepared import step
 from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program
 
@@ -45,7 +46,7 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
     search = _Search(program, graph)
     start: State = (tuple(0 for _ in search.lines), 0, tuple(program.initial for _ in search.keys))
     seen: dict[tuple[Any, ...], list[int]] = {}
-    stack = [start]
+    stack, remaining_budget, furthest = [start], Budget.with_allowance(budget), 0
     while stack:
         state = search.advance(stack.pop())
         if search.is_complete(state):
@@ -56,9 +57,10 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
         if any(not mask & ~used for mask in masks):
             continue
         masks.append(used)
-        budget -= 1
-        if budget < 0:
-            raise OutOfBudget
+        if sum(progress) > furthest:
+            furthest = sum(progress)
+            remaining_budget.refill()
+        remaining_budget.spend()
         # Reversed, so that the most promising successor is popped first.
         stack += reversed(search.list_successors(state))
     return False

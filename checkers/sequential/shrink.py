@@ -7,8 +7,8 @@ verifier.py verifies every result by these rules. programs.py defines programs, 
 
 from __future__ import annotations
 
+from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ
-from splitbrain.checkers.linearizable.prepared import OutOfBudget
 from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program, Sources
 from splitbrain.checkers.sequential.search import has_order

@@ -136,6 +136,17 @@ class MultiRegister:
         return self.run(state, f, argument)
 
 
+class MultiRegisterTxns(MultiRegister):
+    """Has only transactions, which write new integers or repeat a few. A large file of them is read as arrays."""
+
+    def __init__(self, *, unique: bool) -> None:
+        self.unique = unique
+
+    def ask(self, rng, state, process):
+        keys = rng.choices(self.keys, k=rng.choice([0, 1, 1, 1, 2, 2, 3]))
+        return "txn", [rng.choice([["r", key, None], ["w", key, rng.randint(1, 10**9 if self.unique else 2)]]) for key in keys]
+
+
 class Semaphore:
     start: Any = 0
     fs = ("decr", "decr", "incr")
@@ -275,6 +286,13 @@ class UnorderedQueue(ListObject):
     after, do = PriorityQueue.after, PriorityQueue.do
 
 
+class JobQueue(UnorderedQueue):
+    """An unordered queue with unique values, which is often empty."""
+
+    def ask(self, rng, state, process):
+        return ("enqueue", rng.randrange(10**9)) if rng.random() < 0.45 else ("dequeue", None)
+
+
 class Set:
     start: Any = ()
     pool = (1, True, 2, "1")
@@ -317,6 +335,8 @@ ORACLE_OBJECTS: dict[str, tuple[Any, str, dict[str, Any]]] = {
     "register": (Register(), "cas-register", {}),
     "observing-register": (Register(), "cas-register", {"failed_cas": "observes"}),
     "multi-register": (MultiRegister(), "multi-register", {}),
+    "unique-txns": (MultiRegisterTxns(unique=True), "multi-register", {}),
+    "repeating-txns": (MultiRegisterTxns(unique=False), "multi-register", {}),
     "mutex": (Mutex(), "mutex", {}),
     "anyones-mutex": (UnownedMutex(), "mutex", {"holder": "anyone"}),
     "fenced-mutex": (FencedMutex(), "fenced-mutex", {}),
@@ -326,6 +346,7 @@ ORACLE_OBJECTS: dict[str, tuple[Any, str, dict[str, Any]]] = {
     "counter": (Counter(), "counter", {}),
     "queue": (Queue(), "queue", {}),
     "unordered-queue": (UnorderedQueue(), "unordered-queue", {}),
+    "job-queue": (JobQueue(), "unordered-queue", {}),
     "stack": (Stack(), "stack", {}),
     "priority-queue": (PriorityQueue(), "priority-queue", {}),
     "smallest-first": (SmallestFirst(), "priority-queue", {"smallest_first": True}),

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.checkers.objects import bag
 from splitbrain.checkers.objects.model import Act
 from splitbrain.checkers.objects.models.containers import Container
-from splitbrain.checkers.objects.operations import UNKNOWN
+from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 
 
 class UnorderedQueue(Container):
@@ -51,6 +52,10 @@ class UnorderedQueue(Container):
         if any(act.f == "dequeue" and act.result is None for act in acts):
             return None
         return [("value", act.argument if act.f == "enqueue" else act.result) for act in acts]
+
+    def select_violation(self, operations: Sequence[Operation]) -> Sequence[Operation] | None:
+        """Decide a history of unique values by a sweep, whose cost does not depend on the backlog."""
+        return bag.select_violation(operations)
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say how the result contradicts the content."""
