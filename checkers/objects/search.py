@@ -48,8 +48,7 @@ from splitbrain.checkers.options import BUDGET_OPTION
 DEFAULT_BUDGET: int = BUDGET_OPTION.default
 FIRST_PASS_BUDGET = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
 MAX_SNAPSHOT_CONFIGS = 17  # configurations remembered per return, as possible starts of a window
-RETURNS_PER_CHECKPOINT = 100
-MAX_STARTS = 8  # of a window; more would not help a reader
+RETURNS_PER_CHECKPOINT, MAX_CHECKPOINT_CONFIGS = 50, 100
 BEAM_BUDGET = 60_000  # budget of a beam search, per unit of its width
 BEAM_WIDTHS = (2, 12)  # counts of used crashed ops that a beam search keeps per state and mask
 UNLIMITED_PASS_BUDGET = 200_000  # budget of the pass with unlimited crashed ops
@@ -214,16 +213,16 @@ class _Search:
     def _note_starts(self, now: int) -> None:
         """Add the frontier after the return at `now` to the snapshots and the checkpoints, if they want it."""
         if self.snapshots is not None and now <= self.until:
-            self.snapshots.append((now, self._list_starts()))
+            self.snapshots.append((now, self._list_starts(MAX_SNAPSHOT_CONFIGS)))
         self.returns_since_checkpoint += 1
-        if self.returns_since_checkpoint >= RETURNS_PER_CHECKPOINT and len(self.frontier) <= MAX_STARTS:
-            self.checkpoints.append((now, self._list_starts()))
+        if self.returns_since_checkpoint >= RETURNS_PER_CHECKPOINT and len(self.frontier) <= MAX_CHECKPOINT_CONFIGS:
+            self.checkpoints.append((now, self._list_starts(len(self.frontier))))
             self.returns_since_checkpoint = 0
 
-    def _list_starts(self) -> list[Start]:
+    def _list_starts(self, limit: int) -> list[Start]:
         """Return the first configurations of the frontier. The counts of used crashed ops are forgotten, which only allows more."""
         distinct = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
-        return [self._start(state, mask) for state, mask in [*distinct][:MAX_SNAPSHOT_CONFIGS]]
+        return [self._start(state, mask) for state, mask in [*distinct][:limit]]
 
     def _call(self, op_number: int) -> None:
         """Handle a call: make a completed operation pending or, for a negative number, make one more crashed operation available."""

@@ -21,13 +21,16 @@ from splitbrain.checkers.linearizable.operations import AFTER_WINDOW
 from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
-from splitbrain.checkers.objects.search import MAX_STARTS, Start, Stuck, find_starts, search_model
+from splitbrain.checkers.objects.search import Start, Stuck, find_starts, search_model
 from splitbrain.harness.core.util.minimize import minimize
 
 MAX_SEARCHES = 300
 MAX_CONFIGS = 60_000  # for all searches together
+CONFIGS_PER_OP = 20  # for one search
 MAX_START_CANDIDATES = 200  # the window may begin after one of this many last returns
+MAX_STARTS = 8  # more would not help a reader
 MAX_OPS_FROM_START = 2_000  # MAX_CONFIGS does not suffice to shrink more, so they are first cut at the search's checkpoint
+OPS_PER_TRY = 1_000  # selecting this many ops that then are too many to search counts as one of MAX_SEARCHES
 SMALL_WINDOW_OPS = 4  # a window of up to this many ops is not shrunk further
 
 
@@ -84,10 +87,13 @@ class _Shrinker:
         self.is_read = {call: machine.is_read[act] for call, act in acts.items()}
         self.part = {call: model.part(machine.views[act]) for call, act in acts.items()}
 
-    def fails(self, operations: Sequence[Operation], starts: Sequence[Start], begin: int) -> bool:
+    def fails(self, operations: Sequence[Operation], starts: Sequence[Start], begin: int, configs_per_op: int = CONFIGS_PER_OP) -> bool:
         """Return True if the operations certainly have no order."""
-        cost = 20 * len(operations) + 500
-        if not self.tries or self.effort.left < len(operations):
+        cost = configs_per_op * len(operations) + 500
+        if not self.tries:
+            return False
+        if self.effort.left < len(operations):
+            self.tries = max(0, self.tries - 1 - len(operations) // OPS_PER_TRY)
             return False
         self.tries -= 1
         budget = Budget(min(cost, self.effort.left))
@@ -143,11 +149,11 @@ class _Shrinker:
         """Try to start the window at the position that the search has noted shortly before it got stuck."""
         if self.stuck.checkpoint is not None:
             self.effort, self.tries = Budget(MAX_CONFIGS), MAX_SEARCHES  # what was spent on all operations has gained nothing
-            self._begin_at(*self.stuck.checkpoint)
+            self._begin_at(*self.stuck.checkpoint, configs_per_op=MAX_CONFIGS)
 
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""
-        budget = Budget(min(20 * len(self.kept) + 500, self.effort.left))
+        budget = Budget(min(CONFIGS_PER_OP * len(self.kept) + 500, self.effort.left))
         try:
             snapshots = find_starts(self.kept, self.model, budget, self.starts, self.begin, self.stuck.op.call, MAX_START_CANDIDATES)
         except OutOfBudget:
@@ -160,10 +166,10 @@ class _Shrinker:
             if len(starts) <= MAX_STARTS and self._begin_at(now, starts):
                 return
 
-    def _begin_at(self, now: int, starts: list[Start]) -> bool:
+    def _begin_at(self, now: int, starts: list[Start], configs_per_op: int = CONFIGS_PER_OP) -> bool:
         """Drop the operations that had returned by `now`, if the others have no order from these starts. Return whether they were."""
         after = [op for op in self.kept if op.ret > now]
-        if is_shorter := len(after) < len(self.kept) and self.fails(after, starts, now):
+        if is_shorter := len(after) < len(self.kept) and self.fails(after, starts, now, configs_per_op):
             self.kept, self.starts, self.begin = after, starts, now
         return is_shorter
 

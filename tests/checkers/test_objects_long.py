@@ -95,6 +95,15 @@ def test_the_window_of_a_long_history_is_short(monkeypatch):
     assert len(get_only_anomaly(check(recorded, "counter")).witness["operations"]) <= window.SMALL_WINDOW_OPS
 
 
+def test_a_window_that_is_too_long_to_search_gets_few_tries(monkeypatch):
+    monkeypatch.setattr(window, "MAX_CONFIGS", 10)
+    monkeypatch.setattr(window, "MAX_SEARCHES", 5)
+    tries, fails = [], window._Shrinker.fails
+    monkeypatch.setattr(window._Shrinker, "fails", lambda *arguments: tries.append(1) or fails(*arguments))
+    assert check(write_calls(*[("add", 0, 0), ("read", "null", 0)] * 100, ("read", "null", 7)), "counter").valid is False
+    assert len(tries) <= 10
+
+
 def test_a_budget_saves_up_no_more_than_its_size():
     budget = Budget(3, allowance=2)
     for _ in range(100):
