@@ -34,6 +34,7 @@ from splitbrain.harness.history.keys import has_named_key, has_tuple_results, is
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.call_classes import CallClass
     from splitbrain.harness.history.arrays.table import Table
+    from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 
 REFUSED, FILLED, KEY_ALONE = (
     "an update that completed as ok with false was read as refused, like a fail",
@@ -75,7 +76,7 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
                     return
     elif (txns := history.txns) is not None:
         # Their reader has enforced the form of transactions. Only a write of null may still lack its value.
-        if signature.others is not None and not txns.f[txns.value == NULL_CODE].any():
+        if _takes_as_read(signature, txns, keyed) and not txns.f[txns.value == NULL_CODE].any():
             return
     elif not isinstance(history.ops, list):
         return  # the readers of sessions and of text files build the ops themselves
@@ -88,6 +89,15 @@ def conform_history(checker: object, history: History, *, is_run: bool = False) 
             add_note(f"{what} ({len(indices)} in all, first #{indices[0]})")
         if not is_run:
             add_arrays(history)
+
+
+def _takes_as_read(signature: Signature, txns: TxnColumns, keyed: str) -> bool:
+    """Return whether the signature takes transactions in the form that their reader has enforced: lists of micro-ops, without a key."""
+    if signature.others is not None:
+        return True
+    # Among other operations, a `txn` whose writes may be late is multi-register's. Those of logs and watches have other micro-ops.
+    txn = signature.by_name().get("txn")
+    return txn is not None and txn.late and txns.holds_registers and keyed != "tuple"
 
 
 def _iter_indeterminate(table: Table) -> Iterator[Op]:
