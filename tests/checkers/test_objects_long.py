@@ -8,8 +8,11 @@ import pytest
 
 from splitbrain.checkers.budget import Budget, OutOfBudget
 from splitbrain.checkers.linearizable import search as register_search
+from splitbrain.checkers.linearizable.operations import freeze
 from splitbrain.checkers.monitors import SetObject
 from splitbrain.checkers.objects import Linearizable, bag, machine, make_model, search, window
+from splitbrain.checkers.objects.model import Act
+from splitbrain.checkers.objects.operations import UNKNOWN
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.checkers.objects.register_groups import count_linearizable_groups
 from splitbrain.checkers.registers import LinearizableRegister
@@ -87,6 +90,15 @@ def test_the_retained_states_do_not_grow_with_the_history(name, put, monkeypatch
     (operations,) = list_objects(history(write_calls(*[(put, 1, 1)] * 500)), name)
     assert search.search_model(operations, make_model(name, {})) is None
     assert len(retained) > 500 and max(retained) <= 50
+
+
+def test_a_poll_tries_one_of_many_equal_elements():
+    model = make_model("priority-queue", {})
+    state = model.initial
+    for value in [1, 1.0] * 50:
+        (state,) = model.step(state, Act("insert", freeze(value), UNKNOWN))
+    after = model.step(state, Act("poll", None, UNKNOWN))
+    assert len(after) == len(set(after)) == 2
 
 
 def test_the_window_of_a_long_history_is_short(monkeypatch):

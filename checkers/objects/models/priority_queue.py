@@ -50,7 +50,8 @@ class PriorityQueue(Container):
             values = list(state)
             insort(values, (thaw(act.argument), str(act.argument), act.argument), key=lambda item: item[:2])
             return [tuple(values)]
-        best = self._find_first_rank(state)
+        # Of equal elements only one is tried, since they all leave the same state.
+        best = list({state[at][2]: at for at in self._find_first_rank(state)}.values())
         if act.result is None or not state:
             return [state] if not state and act.answers(None) else []
         return [state if act.f == "peek" else state[:chosen] + state[chosen + 1 :] for chosen in best if act.answers(state[chosen][2])]
