@@ -10,6 +10,7 @@ from splitbrain.harness.clusters.docker.compose.model import SHARED_NAMESPACES, 
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.isolation.change_lock import remove_locks
 from splitbrain.harness.clusters.docker.copies.isolation.differences import list_storage_differences
+from splitbrain.harness.clusters.docker.copies.isolation.folder_volumes import choose_seeds
 from splitbrain.harness.clusters.docker.copies.isolation.host_files import survey_paths
 from splitbrain.harness.clusters.docker.copies.isolation.images import list_original_tags
 from splitbrain.harness.clusters.docker.copies.isolation.networks import (
@@ -69,6 +70,7 @@ def isolate_model(
     blueprint.storage_differences = list_storage_differences(model, has_original=bool(original.objects))
     if left_out := sorted(declared - model["services"].keys()):  # they may have prepared any volume
         blueprint.storage_differences = dict.fromkeys(model["services"], f"the copy lacks {', '.join(left_out)}")
+    blueprint.seeds.update(choose_seeds(model, source.folder, survey))
     _isolate_volumes(blueprint)
     binds.make_private(blueprint)
     isolate_networks(blueprint, separator, original.namesakes)
@@ -193,17 +195,18 @@ def _identify_volume(volume: Model) -> tuple[str, ...]:
 
 
 def _isolate_volumes(blueprint: Blueprint) -> None:
-    originals, volumes, emptied = blueprint.model["volumes"], {}, []
+    originals, volumes, foreign = blueprint.model["volumes"], {}, []
     for key in sorted({mount["source"] for mount in _list_volume_mounts(blueprint.model)}):
         volumes[key] = {"name": f"{blueprint.project}_{key}", "labels": blueprint.make_labels("volume")}
         options = originals[key].get("driver_opts", {})
         if options.get("type") == "tmpfs" and "bind" not in options.get("o", ""):  # on a disk, its data would survive a restart
             volumes[key]["driver_opts"] = options
         elif options or originals[key].get("external") or originals[key].get("driver", "local") != "local":
-            emptied.append(key)
+            foreign.append(key)
     blueprint.model["volumes"] = volumes
-    if emptied:
-        blueprint.notes.append(f"volumes with content from outside the project start empty in the copy: {', '.join(emptied)}")
+    if emptied := [key for key in foreign if key not in blueprint.seeds]:
+        blueprint.notes.append(f"external volumes, and those on other storage, start empty in the copy: {', '.join(emptied)}")
+        blueprint.gaps += [f"the volume {key} starts empty" for key in emptied]
 
 
 def _isolate_service(blueprint: Blueprint, service: Model) -> None:
