@@ -67,7 +67,13 @@ class Project:
         name, networks = f"{PROJECT}_{server.service}_1", {"default": get_address(server.name, server.moves)}
         has_policy = self._world.store.restart != NO_POLICY
         return Container(
-            name=name, service=server.service, command=command, processes=(process,), networks=networks, has_restart_policy=has_policy
+            name=name,
+            service=server.service,
+            command=command,
+            processes=(process,),
+            first_process=process if self._world.store.obeys_stop else ("/bin/bash", "start.sh"),
+            networks=networks,
+            has_restart_policy=has_policy,
         )
 
 

@@ -51,7 +51,12 @@ class SimulatedFaults:
         return self._strike(token, DOWN, nodes) | {"in_place": True}  # also if they were down already
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
-        return self._strike(token, DOWN, nodes, Shard.shut_down)
+        if self._world.store.obeys_stop:
+            return self._strike(token, DOWN, nodes, Shard.shut_down)
+        evidence = self._strike(token, DOWN, nodes)
+        for report in evidence["nodes"].values():
+            report["graceful"] = False
+        return evidence
 
     async def disk(self, token: str, nodes: Sequence[str], power: Any = None, full: Any = None) -> Evidence:
         if full is not None:

@@ -31,6 +31,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     syncs          a write is on the disk before it is acknowledged or copied
     persists       a server keeps its log when its process crashes; otherwise its followers copy the empty one
     hands_over     a server that is stopped cleanly first copies its writes
+    obeys_stop     a server gets the stop signal; otherwise a shell is its first process, and it is killed instead
     steps_down     a primary gives up when it has lacked a majority for a while; a frozen one does not notice that time passes
     fences         a server refuses the writes of a deposed primary
     keeps_primary  a controller that has restarted leaves the primary alone; otherwise it appoints another at once
@@ -74,6 +75,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     syncs: bool = True
     persists: bool = True
     hands_over: bool = True
+    obeys_stop: bool = True
     steps_down: bool = True
     fences: bool = True
     keeps_primary: bool = True

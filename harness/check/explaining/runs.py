@@ -12,7 +12,7 @@ from splitbrain.harness.check.explanations.behind import explain_application
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.explanations.load_rate import add_load_rate
 from splitbrain.harness.check.explanations.new_lines import add_new_lines
-from splitbrain.harness.check.explanations.proxy_starts import add_proxy_start_fixes
+from splitbrain.harness.check.explanations.proxy_starts import add_proxy_start_fixes, add_route_loop_fixes
 from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.explanations.run_failures import note_failures
@@ -26,6 +26,7 @@ from splitbrain.harness.check.losses.fault_costs import add_fault_costs
 from splitbrain.harness.check.remedies.addresses import add_address_fixes, add_subnet_fix
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
+from splitbrain.harness.check.remedies.forced_stops import add_forced_stop_cure
 from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
 from splitbrain.harness.check.restarts.applied_change import explain_applied_change
@@ -85,6 +86,8 @@ def _add_restart_fixes(evidence: Evidence, results: Results) -> None:
 def _add_restarts(evidence: Evidence, results: Results) -> None:
     add_left_down(results, evidence.case.context, evidence.case.timeline)
     explain_reboots(results, evidence.case.context)
+    add_route_loop_fixes(evidence.case, results)
+    add_forced_stop_cure(evidence.case, _read_own_plan(evidence).failure, results)
 
 
 def _add_known_finding(evidence: Evidence, results: Results) -> None:

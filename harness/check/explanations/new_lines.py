@@ -37,6 +37,7 @@ _WITHOUT_DIGITS = str.maketrans("", "", "0123456789")
 class _Candidate(NamedTuple):
     """A new line. The smallest tuple says most."""
 
+    is_passing: bool  # false for an error that is still logged in the later half of the period
     severity: int
     is_of_bystander: bool
     time: int
@@ -55,13 +56,18 @@ def add_new_lines(case: Case, results: Results) -> None:
 
 
 def select_new_lines(lines: ServiceLines, nodes: Collection[str], suspects: Collection[str], since: int, end: int) -> list[Wrote]:
-    """Return one line of each shape that is new `since` a time: errors first, then those of `suspects`, and then the earliest."""
+    """Return one line of each shape that is new `since` a time.
+
+    Errors that last come first, since every restart logs some that pass. Then come other errors, the lines of `suspects`, and the earliest.
+    """
     healthy = {shape for node in nodes for shape, _ in _list_shapes(lines.read_node(node, -MAX_EARLY_NS, since - 1))}
     best: dict[str, _Candidate] = {}
     for node in nodes:
+        late = {shape for shape, _ in _list_shapes(lines.read_node(node, (since + end) // 2, end))}
         for shape, line in _list_shapes(lines.read_node(node, since, end)):
             if shape not in healthy and any(map(str.isalpha, shape)):
-                candidate = _Candidate(rank_severity(line.text), node not in suspects, line.time, node, line.text)
+                severity = rank_severity(line.text)
+                candidate = _Candidate(severity > 0 or shape not in late, severity, node not in suspects, line.time, node, line.text)
                 best[shape] = min(candidate, best.get(shape, candidate))
     return [Wrote(each.node, round(each.time / 1e9, 1), quote_text(each.text)) for each in sorted(best.values())[:MAX_KEPT]]
 

@@ -62,7 +62,7 @@ def _describe_policies(host: Host, weak: Sequence[str]) -> str:
     if without:
         clauses.append(f"{describe_missing_policy(without)}, so a crash or a reboot leaves {'it' if len(without) == 1 else 'them'} down")
     if on_failure:
-        clauses.append(f"on-failure does not always start {', '.join(on_failure)} again")
+        clauses.append(f"on-failure leaves {', '.join(on_failure)} down after an exit with 0, as at a shutdown, or after its last retry")
     return "; ".join(clauses)
 
 

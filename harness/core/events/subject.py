@@ -61,6 +61,7 @@ class Subject(Event, frozen=True, tag="subject"):
     data_files          service -> the files in those, in the order of its target's `Survey.data_paths`
     named_by_host       the services whose data depends on a generated host name
     host_named_folders  service -> the folder that has that name
+    first_shells        node -> the shell that is the first process of its container
     cache               the setting by which it stores nothing, or evicts any key
     """
 
@@ -72,6 +73,7 @@ class Subject(Event, frozen=True, tag="subject"):
     host_named_folders: dict[str, str] = {}
     shared_data: list[SharedData] = []
     cache: str = ""
+    first_shells: dict[str, str] = {}
 
 
 class Gaps(Event, frozen=True, tag="gaps"):

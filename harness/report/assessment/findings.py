@@ -42,6 +42,7 @@ WARNING_TITLES = {
     Harm.SPLIT_BRAIN: "has two primaries at once",
     Harm.LEFT_DOWN: "needs a restart by hand",
     Harm.OUTAGE: "stops taking writes",
+    Harm.FORCED_STOP: "is killed instead of shut down",
     Harm.RISK: "is at risk of losing data",
 }
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.check.remedies import addresses, crash_loops, restart_policies, retention, rollbacks, volumes
+from splitbrain.harness.check.remedies import addresses, crash_loops, forced_stops, restart_policies, retention, rollbacks, volumes
 from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
@@ -52,7 +52,8 @@ class Harm(IntEnum):
     SPLIT_BRAIN = 3
     LEFT_DOWN = 4
     OUTAGE = 5
-    RISK = 6
+    FORCED_STOP = 6
+    RISK = 7
 
 
 HARM_BY_TYPE = {
@@ -70,6 +71,7 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     repairs.FAILED_SAVE: Harm.LOSS,
     restart_policies.MECHANISM: Harm.LEFT_DOWN,
     crash_loops.MECHANISM: Harm.LEFT_DOWN,
+    forced_stops.MECHANISM: Harm.FORCED_STOP,
     applied_change.ERASURE: Harm.LOSS,
     applied_change.FAILED_START: Harm.BROKEN_NODE,
     LOGIN_REMOVED: Harm.WRONG_ANSWERS,
@@ -247,6 +249,8 @@ def _describe_cost(harm: Harm, row: AssessedRow, own: Results) -> Iterator[str]:
         yield _describe_loss(row, own)
     elif harm is Harm.LEFT_DOWN:
         yield f"Docker would not start {', '.join(row.left_down) or 'every container'} again, so somebody must do that by hand"
+    elif harm is Harm.FORCED_STOP:
+        yield "Docker killed it when its grace period had run out, so each stop, deployment and reboot is a crash"
     elif row.down_until_healed:
         yield "no write succeeded until the failure was over"
     elif row.writes_down_s:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import posixpath
+from collections.abc import Mapping
+
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.events.subject import Gaps, Subject
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.formatting import format_count, format_name_list
+from splitbrain.harness.core.util.launchers import SHELLS
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.run.preparation.untested import list_gaps_of_run
@@ -31,6 +36,7 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
         host_named_folders={row.service: row.host_named_folder for row in system.nodes if row.host_named_folder},
         shared_data=system.shared_data,
         cache=system.cache,
+        first_shells=_find_first_shells(system, decision.facts.project.containers),
     )
     events.emit(subject)
     if system.absent_members and not decision.facts.absent_members:  # a gap says more
@@ -43,6 +49,13 @@ def _list_data_folders(system: SystemReport) -> dict[str, list[str]]:
     for row in system.nodes:
         folders.setdefault(row.service, set()).update(row.data_folders)
     return {service: sorted(own) for service, own in folders.items()}
+
+
+def _find_first_shells(system: SystemReport, containers: Mapping[str, Container]) -> dict[str, str]:
+    """Return node -> the shell that is its first process, for the nodes that have one."""
+    commands = {row.node: containers[row.node].first_process for row in system.nodes if row.node in containers}
+    programs = {node: posixpath.basename(command[0]) for node, command in commands.items() if command}
+    return {node: program for node, program in programs.items() if program in SHELLS}
 
 
 def name_system(system: SystemReport) -> str:

@@ -6,6 +6,7 @@ import pytest
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.check.explanations import new_lines
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.remedies.crash_loops import REMOVE_LEFTOVER
 from splitbrain.harness.check.remedies.precedence import explain_crash_loop, explain_failed_save
 from splitbrain.harness.core.records.repeated_errors import RepeatingError
 from splitbrain.harness.core.records.row_events import ROW_LOAD
@@ -29,6 +30,7 @@ SERVICES = {"n1": "one", "n2": "two", "n3": "three"}
 REDIS = "1:M 05 Jan 2027 10:00:05.120"
 DENIED = f"{REDIS} # Failed opening the temp RDB file temp-1.rdb (in server root dir /data) for saving: Permission denied"
 UNSAFE_BOOTSTRAP = "2027-01-05 10:00:08 0 [ERROR] WSREP: It may not be safe to bootstrap the cluster from this node."
+PID_FILE = "FATAL pidfile exists, another instance running?"
 ASYNCHRONOUS = Risk(("failover",), "replication is asynchronous", "Wait for a replica", cost="latency")
 
 
@@ -67,6 +69,23 @@ def test_an_unknown_cause_quotes_the_new_lines_with_errors_first(tmp_path):
     fatal, *others = finding[NEW_LINES_LABEL]
     assert fatal.startswith("three logged: FATAL: lost redis://app:") and "hunter2secret" not in fatal
     assert others == ["two logged: cannot open file 0", "one logged: stopping"]
+
+
+def test_an_error_that_lasts_comes_before_those_of_the_restart(tmp_path):
+    lines = [(6, "FATAL: the database system is starting up"), (8, "FATAL: bad page 1"), (17, "FATAL: bad page 2")]
+    own, _ = assess(tmp_path, lose_all_in_a_stop(), n1=lines)
+    assert [line.text for line in own.new_lines] == ["FATAL: bad page 1", "FATAL: the database system is starting up"]
+
+
+@pytest.mark.parametrize(("exits", "actions"), [((19, 20), [REMOVE_LEFTOVER]), ((8, 19), [])])
+def test_a_proxy_that_keeps_exiting_explains_requests_that_never_recover(tmp_path, exits, actions):
+    run = begin_run().emit(0, "via", nodes=["n3"], port=6432, name="three", proxies=["n3"])
+    run.inject("kill", STOP_S, BACK_S, nodes=NODES).add_load(lambda *_: None, rate=5)
+    for at in exits:
+        run.emit(at, "exit-apart", node="n3", code=1)
+    run.emit(END_S + 2, "not-recovered", node="n3", waited_s=4, says="it is down")
+    own, _ = assess(tmp_path, run, n3=[(6, "pooler error: server conn crashed?"), *((at, PID_FILE) for at in exits)])
+    assert [fix.action for fix in own.fixes if PID_FILE in fix.says] == actions
 
 
 def test_repeats_do_not_hide_a_late_error(tmp_path, monkeypatch):
