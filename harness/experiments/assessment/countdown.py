@@ -8,18 +8,27 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.store.assessment import Part
 
-ROW_S, ROW_FAILOVERS = 6.0, 1.7  # the guess for a row: seconds, and multiples of the failover time
-GUESS_WEIGHT = 3  # in rows
+ROW_S, NODE_S = 6.0, 4.0  # the guess for a row, beside one failover; each node prolongs its restarts and the start of a fresh copy
+GUESS_WEIGHT = 2  # in rows
 MAX_SECONDS_SHOWN = 55
 
 
-class Countdown:
-    """The progress of the rows. `failover_s` is the usual time of a failover, or 0 if there is none."""
+def guess_row_s(system: SystemReport | None) -> float:
+    """Return how long a row of this system may take, before any has been played."""
+    if system is None:
+        return ROW_S + NODE_S
+    failover_s = (system.failover_s or 0.0) if len(system.list_data_nodes()) > 1 else 0.0
+    return ROW_S + NODE_S * len(system.nodes) + failover_s
 
-    def __init__(self, failover_s: float) -> None:
-        self._guess_s = ROW_S + ROW_FAILOVERS * failover_s
+
+class Countdown:
+    """The progress of the rows. `guess_s` is the expected time of one."""
+
+    def __init__(self, guess_s: float = ROW_S) -> None:
+        self._guess_s = guess_s
         self._began = clock.monotonic()
         self._begun: list[tuple[str, str]] = []
 

@@ -48,7 +48,7 @@ class Logbook:
         self.warned: set[str] = set()
         self.futile: dict[str, str] = {}
         self.stop_reason = self.failed_start = self.store_error = ""
-        self.countdown = Countdown(0.0)
+        self.countdown = Countdown()
         self._has_named_rows = has_named_rows
         self._has_renewed = False
 

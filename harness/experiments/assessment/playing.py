@@ -23,7 +23,7 @@ from splitbrain.harness.experiments.assessment.change import (
     list_waiting_changes,
     miss_omitted_changes,
 )
-from splitbrain.harness.experiments.assessment.countdown import Countdown
+from splitbrain.harness.experiments.assessment.countdown import Countdown, guess_row_s
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.error_watch import watch_errors
 from splitbrain.harness.experiments.assessment.fix_file import write_fix_file
@@ -130,7 +130,7 @@ class Assessment:
             logbook.give_up(logbook.note_bug(summarize_error(error), traceback.format_exc()))
 
     def _play_parts(self, logbook: Logbook) -> None:
-        logbook.countdown = Countdown(self._estimate_failover_s())
+        logbook.countdown = Countdown(fmean(guess_row_s(decision.system) for decision in self._admitted.values()))
         if self._request.plan.apply and not self._rehearse_change(logbook):
             return
         self._record.errors = watch_errors(self._stage.located.copy, logbook.say)
@@ -140,10 +140,6 @@ class Assessment:
         while logbook.list_waiting():
             _play_next_row(player, logbook)
         play_episodes(self._request, [self._stage.services[name] for name in self._admitted], player, logbook)
-
-    def _estimate_failover_s(self) -> float:
-        systems = [decision.system for decision in self._admitted.values()]
-        return fmean((system.failover_s or 0.0) if system and len(system.list_data_nodes()) > 1 else 0.0 for system in systems)
 
     def _list_risks(self) -> dict[str, str]:
         return {name: decision.risk for name, decision in self._admitted.items()}

@@ -51,7 +51,7 @@ def test_each_row_is_announced_with_its_place_and_the_time_left(project, monkeyp
 
 def test_a_row_that_is_played_again_keeps_its_number():
     rows = [Part("db", failure, "") for failure in ROWS[:3]]
-    counter = countdown.Countdown(0.0)
+    counter = countdown.Countdown()
     places = [counter.begin(rows[number], rows).partition(",")[0] for number in (0, 1, 0, 2)]
     assert places == ["row 1 of 3", "row 2 of 3", "row 1 of 3 again", "row 3 of 3"]
 
