@@ -76,7 +76,7 @@ def classify_exit(
     except (APIError, requests.RequestException):
         pass
     if is_non_member:
-        return ExitApart(node.name, code, f"{node.name} exited with code {code}; no client uses it, so this is not a finding{last_output}")
+        return ExitApart(node.name, code, f"{node.name} exited with code {code}; it is no server, so that alone is no finding{last_output}")
     return UnexpectedExit(node.name, code, f"{node.name} exited unexpectedly with code {code}{last_output}")
 
 

@@ -31,7 +31,7 @@ class ExitByOthers(NodeExit, frozen=True, tag="exit-by-others"):
 
 
 class ExitApart(NodeExit, frozen=True, tag="exit-apart"):
-    """A node that no client uses has ended by itself."""
+    """A node that is no server of the tested system, such as a proxy, has ended by itself."""
 
 
 class JobFinished(NodeExit, frozen=True, tag="job-finished"):

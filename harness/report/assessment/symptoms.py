@@ -79,7 +79,7 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
 }
 REBUILD_REPLICA = "find in the replica's log why it stopped following, and rebuild it from the primary"
 # A refused connection names the port through which the run reaches a node, and adds nothing to "it did not recover".
-OWN_CONNECTION_ERROR = re.compile(r": [^;]*onnect[^;]*\b127\.0\.0\.1\b.*")
+OWN_CONNECTION_ERROR = re.compile(r"(?:, most often with)?: [^;]*onnect[^;]*\b127\.0\.0\.1\b.*")
 NO_HARM_YET = "no write was lost this time, but some can be lost"
 SPLIT_BRAIN_FIX = replace(
     DEPOSED_READS, says="a replaced primary does not know that at once, so clients that still reach it may read old data or lose writes"
