@@ -1,8 +1,10 @@
 """Decides for each end of a process whether it is a finding, a note, or the run's own doing.
 
 A careful service stops while its disk is dead or full, or after its files were damaged. One that outlasted a full disk or a resource limit
-may have begun to stop, and gets 2 s to finish. A node that leaves the cluster, or that a fault or a command stops, may exit, but not with a
-segmentation fault or the like. Some systems stop by an abort or a panic, so that is only stated.
+may have begun to stop, and gets 2 s to finish. If it answers its clients no more, and ends with an ordinary exit code, it gets 30 s.
+
+A node that leaves the cluster, or that a fault or a command stops, may exit, but not with a segmentation fault or the like. Some systems
+stop by an abort or a panic, so that is only stated.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore
 
-STOPPING_NS = 2 * SECOND
+STOPPING_NS, SLOW_STOPPING_NS = 2 * SECOND, 30 * SECOND
 
 
 class Ruling(Enum):
@@ -44,7 +46,7 @@ def rule_on_ends(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tupl
     removals = [fault for fault in scene.faults if fault.impact.disk == "removed" and fault.kind != "compose_down"]
     orderly = {str(fault.invoked): Ruling.LEAVING for fault in removals}
     orderly |= {str(fault.invoked): Ruling.STOPPING for fault in scene.faults if fault.impact.runs_command}
-    for end, tokens in _pair_with_allowances(ends, scene.events):
+    for end, tokens in _pair_with_allowances(ends, scene):
         yield end, _rule(end, {orderly.get(token, Ruling.NOTHING) for token in tokens}, scene)
 
 
@@ -97,17 +99,18 @@ def _rule_on_application(end: ProcessEnd, scene: CrashScene) -> Ruling:
     return Ruling.NOTHING if scene.is_unfinished else Ruling.UNRESTARTED
 
 
-def _pair_with_allowances(ends: Sequence[ProcessEnd], events: Events) -> Iterator[tuple[ProcessEnd, set[str]]]:
+def _pair_with_allowances(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tuple[ProcessEnd, set[str]]]:
     """Yield each end with the ids of the faults under which its node may exit."""
     allowances: dict[str, MayExit] = {}  # by fault id
-    stopping: dict[str, tuple[str, int]] = {}  # node -> a fault id, and until when it may still exit from an error that the fault caused
-    for entry in _interleave(ends, events):
+    stopping: dict[str, tuple[str, int]] = {}  # node -> the id of a fault that it has outlasted, and when that ended
+    for entry in _interleave(ends, scene.events):
         match entry:
             case ProcessEnd():
                 tokens = {token for token, allowance in allowances.items() if entry.node in allowance.nodes}
-                token, until = stopping.get(entry.node, ("", -1))
-                if entry.time <= until:
-                    tokens.add(token)
+                if entry.node in stopping:
+                    token, ended = stopping[entry.node]
+                    if _was_stopping_since(entry, ended, scene):
+                        tokens.add(token)
                 if not entry.signs:  # the next process has not met the fault
                     stopping.pop(entry.node, None)
                 yield entry, tokens
@@ -116,7 +119,15 @@ def _pair_with_allowances(ends: Sequence[ProcessEnd], events: Events) -> Iterato
             case MayExitNoMore() if not (entry.token in allowances and allowances[entry.token].for_good):
                 allowances.pop(entry.token, None)
                 for node in entry.running:
-                    stopping[node] = entry.token, entry.time + STOPPING_NS
+                    stopping[node] = entry.token, entry.time
+
+
+def _was_stopping_since(end: ProcessEnd, since: int, scene: CrashScene) -> bool:
+    """Return whether a process may have been on its way down since a fault ended."""
+    if end.time <= since + STOPPING_NS:
+        return True
+    has_fallen_silent = scene.has_served(end.node, 0, since) and not scene.has_served(end.node, since, end.time)
+    return end.death is None and end.time <= since + SLOW_STOPPING_NS and has_fallen_silent
 
 
 def _interleave(ends: Sequence[ProcessEnd], events: Events) -> Iterator[ProcessEnd | Event]:

@@ -1,10 +1,13 @@
 """A service that exits because its disk is dead or full, or its files are damaged, is not an anomaly. Any other exit is."""
 
+from functools import partial
+
 import pytest
 
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 
 
@@ -47,3 +50,24 @@ def test_a_node_with_damaged_files_may_refuse_to_start_and_one_with_a_full_disk_
     lost = [{"event": "not-recovered", "node": node, "waited_s": 5.0, "says": "damaged", "time": 9 * 10**9} for node in ("n1", "n2")]
     verdict = NotRecovered().check(History([]), CheckContext(events=[may_exit("1", "n1", for_good=True), may_exit("2", "n2"), *lost]))
     assert [anomaly.witness["node"] for anomaly in verdict.anomalies] == ["n2"]
+
+
+@pytest.mark.parametrize(
+    ("last_served_s", "exit_s", "code", "findings"),
+    [
+        (5, 13, 1, 0),  # it has been shutting down since it met the full disk
+        (12, 13, 1, 1),  # it had got over that
+        (5, 13, 139, 1),
+        (5, 39, 1, 1),
+    ],
+)
+def test_a_slow_shutdown_belongs_to_the_full_disk_that_began_it(last_served_s, exit_s, code, findings):
+    add = partial(Op, process=0, f="add", value=1, error=None, node="n1")
+    history = History([add(index=0, time=0, type="invoke"), add(index=1, time=last_served_s * 10**9, type="ok")])
+    events = [
+        {**may_exit("1", "n1"), "time": 4 * 10**9},
+        may_exit_no_more("1", "n1", running=["n1"], time=8 * 10**9),
+        {**exit_event("n1"), "time": exit_s * 10**9, "code": code},
+    ]
+    verdict = UnexpectedExit().check(history, CheckContext(events=events))
+    assert (verdict.valid, len(verdict.anomalies)) == (findings == 0, findings)
