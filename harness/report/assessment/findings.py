@@ -78,6 +78,11 @@ class _Cause:
     def fails(self) -> bool:
         return any(symptom.fails for symptom in self.symptoms)
 
+    def count_worse_symptoms(self, fix: Fix) -> int:
+        """Return how many symptoms come before the first that this fix explains."""
+        reasons = [{(each.action, each.mechanism) for each in symptom.fixes} for symptom in self.symptoms]
+        return next((count for count, own in enumerate(reasons) if (fix.action, fix.mechanism) in own), len(reasons))
+
     @property
     def is_shared_data(self) -> bool:
         return any(fix.mechanism == shared_data.MECHANISM for fix in self.fixes)
@@ -88,6 +93,7 @@ def tell_findings(results: Results) -> list[ToldFinding]:
     causes = _list_causes(results)
     for cause in causes:
         cause.symptoms.sort(key=lambda symptom: _rank(symptom, results), reverse=True)
+        cause.fixes.sort(key=cause.count_worse_symptoms)  # one action may have another reason in each row
     causes.sort(key=lambda cause: (cause.is_shared_data, [_rank(symptom, results) for symptom in cause.symptoms]), reverse=True)
     chores = _tell_chores(results, causes)
     told = [_tell(cause, results) for cause in causes]

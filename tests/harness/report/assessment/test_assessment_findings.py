@@ -62,6 +62,13 @@ def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     assert cells["outage"] != "0 s"
 
 
+def test_one_fix_with_two_reasons_gives_that_of_the_worst_failure(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-kill", lost=(5, 6)).play("power-cut", lost=(2, 6))
+    (finding,) = tell_findings(finish(assessment, [replace(SYNC, says="nothing is written", mechanism="crash")], [SYNC]))
+    assert finding.fixes == [SYNC]
+    assert dict(finding.parts)[WHY_LABEL] == [SYNC.says, "nothing is written"]
+
+
 @pytest.mark.costly
 def test_one_cause_is_one_finding_and_the_worst_comes_first(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(4, 5), down_s=8)
