@@ -67,7 +67,7 @@ def _find_owners(run: Run, faults: Sequence[FaultInterval], outage: Measured) ->
     ranks = [_rank(run, fault, outage.gap.start) for fault in acting]
     likeliest = [fault for fault, rank in zip(acting, ranks, strict=True) if rank == max(ranks)]
     if lifted:  # a heal may only have uncovered what another fault had done
-        lifted += [fault for fault, rank in zip(acting, ranks, strict=True) if rank]
+        lifted += [fault for fault, rank in zip(acting, ranks, strict=True) if rank and _find_return(run, fault) >= last_served]
     causes = injected or lifted or likeliest or sorted(earlier, key=get_end)[-1:]
     if not causes:  # it began before all faults that did something
         causes = [fault for fault in faults if fault.start <= onset][-1:] or [faults[0]]
@@ -79,10 +79,14 @@ def _get_injection_end(fault: FaultInterval) -> int:
     return get_end(fault) if fault.over else fault.certain[0]
 
 
+def _find_return(run: Run, fault: FaultInterval) -> int:
+    """Return when a fault was lifted and its nodes were back."""
+    return max([get_end(fault), *run.find_own_rejoin_times(fault).values()])
+
+
 def _find_recovery_end(run: Run, fault: FaultInterval) -> int:
     """Return until when a fault may cause an outage. A node that returns may set off an election."""
-    back = max([get_end(fault), *run.find_own_rejoin_times(fault).values()])
-    return back + round(run.failover_s * SECOND)
+    return _find_return(run, fault) + round(run.failover_s * SECOND)
 
 
 def _rank(run: Run, fault: FaultInterval, time: int) -> int:

@@ -17,10 +17,12 @@ from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.accepting_limit import add_accepting_limit
 from splitbrain.harness.check.losses.loss_windows import LAG_NS
 from splitbrain.harness.check.losses.write_account import may_hide_loss
+from splitbrain.harness.check.timeline.phases import find_final_start
 from splitbrain.harness.core.events.load import Behind
-from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.op import FAIL, Op
+from splitbrain.harness.core.records.not_leader import is_not_leader
 from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
-from splitbrain.harness.core.verdicts.verdict import Loss
+from splitbrain.harness.core.verdicts.verdict import AtEnd, Loss
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 
@@ -94,11 +96,11 @@ def add_fault_costs(case: Case, results: Results) -> None:
         return
     if behind := case.context.log.first(Behind):
         results.tested["application"] = behind.application
-    _add_counted_losses(results, case.history)
+    _add_counted_losses(results, case)
     add_accepting_limit(case, results)
     if "rows" in facts:  # limits apply to whole groups of faults, so those are divided only now
         results.availability = msgspec.convert(facts.pop("rows"), list[FaultCost])
-        _add_counted_losses(results, case.history)
+        _add_counted_losses(results, case)
     if doubled and results.availability:
         _add_doubled(results.availability, _list_completion_times(case, doubled[0]))
 
@@ -120,17 +122,27 @@ def _add_doubled(rows: list[FaultCost], times_s: Sequence[float]) -> None:
         row.doubled = counts[position]
 
 
-def _add_counted_losses(results: Results, history: History) -> None:
+def _has_silent_nodes(counts: AtEnd, case: Case) -> bool:
+    """Return whether a node gave no answer to the final reads. A follower's refusal is an answer, if another node served them."""
+    start = find_final_start(case.context.log)
+    if not counts.unread or not counts.nodes or start is None:
+        return bool(counts.unread)
+    history = case.history
+    refused = history.where(history.outline.of_clients(FAIL) & (history.outline.time >= start))
+    return not {op.node for op in refused if is_not_leader(op.error)}.issuperset(counts.unread)
+
+
+def _add_counted_losses(results: Results, case: Case) -> None:
     counted = [each for each in results.at_end if each.of != "keys"]  # a register shows only the latest write of each key
     losses = [loss for each in counted for loss in each.lost]
     if not results.availability or not counted:
         return
     if sum(loss.count for loss in losses) != sum(each.on_no_node for each in counted):  # the checker does not know when
         return
-    if not losses and any(each.on_some_nodes or each.unread or may_hide_loss(each) for each in counted):  # "0" would say that all is well
-        return
+    if not losses and any(each.on_some_nodes or may_hide_loss(each) or _has_silent_nodes(each, case) for each in counted):
+        return  # "0" would say that all is well
     if all(loss.candidates is not None for loss in losses):
-        add_losses(results.availability, losses, history)
+        add_losses(results.availability, losses, case.history)
     if any(map(may_hide_loss, counted)):
         for row in results.availability:
             row.lost = row.lost or None

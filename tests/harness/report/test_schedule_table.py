@@ -49,6 +49,22 @@ def test_faults_share_a_row_only_if_they_share_an_outage(tmp_path, outages, expe
     assert list_outages(check(tmp_path, under_a_long_skew(), *outages)) == expected
 
 
+def test_a_fault_whose_node_is_back_shares_no_outage_that_begins_with_another_heal(tmp_path):
+    run = SimulatedRun().inject("clock", 3, 27, nodes=["n1"], name="skew")
+    run.inject("partition", 5, 12, name="cut", rejoins={"n1": 15.5}, **isolate("n1")).inject("kill", 13, 16.5, nodes=["n2"], name="crash")
+    assert list_outages(check(tmp_path, run, (5, 9), (13, 15), (16.5, 17.2))) == {"skew": 0, "cut": near(4), "crash": near(2)}
+
+
+@pytest.mark.parametrize(("error", "cell"), [("NotLeader: n1 leads", "none"), ("Definite: connection refused", "unknown")])
+def test_followers_that_refuse_the_final_read_leave_no_doubt_about_losses(tmp_path, error, cell):
+    run = SimulatedRun().inject("kill", 5, 8, nodes=["n1"], name="crash").add_load(lambda *_: None, rate=25)
+    begin_s = run.seconds + 3.1
+    run.add_call(begin_s, begin_s + 0.1, 1000, "read", None, "n1", result=run.kept)
+    for process, node in enumerate(["n2", "n3"], 1001):
+        run.add_call(begin_s, begin_s + 0.1, process, "read", None, node, "fail", error)
+    assert list_cells(sb.check(run.store_as("set", tmp_path / "run", schedule="faults.toml")), "lost writes") == {"crash": cell}
+
+
 def test_the_table_is_no_wider_than_the_screen(tmp_path):
     run = SimulatedRun().inject("clock", 3, 27, nodes=["n1"], name="a-slow-clock-on-the-leader")
     run = run.inject("partition", 5, 12, name="cut-off-the-first-leader", **isolate("n1"))
