@@ -1,6 +1,7 @@
 """Judges the background work that a part of an assessment has asked for.
 
-A failure is a finding only if the log blames the server's own files, and the copy has made those as the original would.
+A failure is a finding only if the log blames the server's own files, and the copy has made those as the original would. Any other
+absolute path that is missing gives a warning. A missing program does not, since the isolated copy may have failed to download it.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ LOG_DELAY_NS = 1_000_000_000  # a line reaches the controller after the server's
 NETWORK_FAILURE = re.compile(
     r"(?:not|unable to|failed to) (?:connect|resolve)|name resolution|name or service|no such host|unreachable|timed out", re.IGNORECASE
 )
+MISSING_PATH = re.compile(r"""[\s'"]/\S+.*(?:no such file|does not exist)""", re.IGNORECASE)
+SUPPLY = "Provide what this line says is missing, or switch that work off"
 
 
 def list_chores(folder: Path, record: AssessmentRecord, checked: Iterable[str]) -> list[AssessedChore]:
@@ -74,15 +77,20 @@ def _assess(chore: Chore, tried: ChoreTried, lines: list[str], service: str, eve
         return replace(assessed, says=tried.outcome.why)
     owner = get_nodes(events).roles.get(tried.node, service)
     cause = next(filter(chore.local_cause.search, lines), "")
+    says = f"it was asked to do that once while healthy, and failed; {chore.consequence}"
+    has_network_error = any(map(NETWORK_FAILURE.search, lines))
     if not cause:
-        error = next(filter(chore.error_line.search, lines), "")
+        errors = list(filter(chore.error_line.search, lines))
+        if not has_network_error and (lack := next(filter(MISSING_PATH.search, errors), "")):
+            fix = Fix(f"{owner} logged: {quote_text(lack)}", SUPPLY, cost="it depends on the repair")
+            return replace(assessed, says=f"{says}. Look whether the original fails too: it may have that from elsewhere", fix=fix)
+        error = next(iter(errors), "")
         quote = f"; {owner} logged: {quote_text(error)}" if error else ", and the log does not say why"
         return replace(assessed, says=f"that failed, but nothing shows that the original would fail too{quote}")
     copy = events.first(CopyAttached)
     difference = copy.differences.get(owner, "") if copy is not None else "the run was on no copy"
-    if any(map(NETWORK_FAILURE.search, lines)):  # the local error may follow from that
+    if has_network_error:  # the local error may follow from that
         difference = difference or "it also logged a network error, and the copy is isolated"
-    says = f"it was asked to do that once while healthy, and failed; {chore.consequence}"
     if difference:
         says += f". Look whether the original fails too: {difference}"
     fix = Fix(f"{owner} logged: {quote_text(cause)}", chore.action, cost=chore.cost)

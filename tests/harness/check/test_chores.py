@@ -58,6 +58,13 @@ def test_a_local_error_beside_a_network_error_is_a_warning(tmp_path):
     assert results.valid is True and "warning 1" in dict(make_report(results).list_parts())
 
 
+@pytest.mark.parametrize(("before", "is_warned"), [("", True), ("curl: (6) Could not resolve host: vault\n00:00:00.500 ", False)])
+def test_any_other_missing_path_is_a_warning_unless_the_network_failed_too(tmp_path, before, is_warned):
+    line = "envdir: fatal: unable to switch to directory /etc/wal-e.d/env: file does not exist"
+    results = judge(assess(tmp_path, "failed", before + line))
+    assert (results.valid, line in dict(make_report(results).list_parts()).get("why", "")) == (True, is_warned)
+
+
 def test_a_local_cause_that_the_copy_may_have_brought_is_a_warning(tmp_path):
     differences = dict.fromkeys(["db", "node"], "the copy has replaced a bind mount")
     results = judge(assess(tmp_path, "failed", DENIED, differences=differences))
