@@ -48,7 +48,7 @@ class FaultInterval(NamedTuple):
     over       it began and ended within its own op, as a restart does
     certain    the times between which it was certainly in effect: from its completion until its heal began. If it is `over`, these are the
     times of its op, and it was in effect at some moment between them.
-    unverified why it does not count although it was `in_place`: its heal found that it had lapsed, or that traffic had bypassed it
+    unverified why it does not count although it was `in_place`: it had lapsed, traffic had bypassed it, or it failed after it had acted
     impact     what it does to its nodes
     """
 
@@ -432,7 +432,15 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
     )
     if fault.is_forced_stop and completion is not None:  # a failed injection undoes itself
         return fault._replace(end=completion.time, last=completion.index, certain=(completion.time, completion.time))
+    if _has_failed_after_cut(fault) and completion is not None:  # it tests nothing, but what it has dropped is gone
+        fault = fault._replace(in_place=True, over=True, exercised=False, unverified=fault.why)
+        return fault._replace(end=completion.time, last=completion.index, certain=(fault.start, completion.time))
     return fault
+
+
+def _has_failed_after_cut(fault: FaultInterval) -> bool:
+    """Return whether a power cut failed only once it had shut down the disks and killed the nodes, as when a disk stays busy."""
+    return fault.kind == "power" and not fault.in_place and "killed_ms" in fault.evidence
 
 
 def _get_evidence(value: Any) -> dict[str, Any]:

@@ -1,11 +1,13 @@
 """A finding names a cause only with evidence from its run. Without any, it quotes what only the failing system has logged."""
 
+from pathlib import Path
+
 import msgspec
 import pytest
 
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.check.explanations import new_lines
-from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.case import CheckRequest, read_recorded_case
 from splitbrain.harness.check.remedies.crash_loops import REMOVE_LEFTOVER
 from splitbrain.harness.check.remedies.precedence import explain_crash_loop, explain_failed_save
 from splitbrain.harness.core.records.repeated_errors import RepeatingError
@@ -31,6 +33,7 @@ REDIS = "1:M 05 Jan 2027 10:00:05.120"
 DENIED = f"{REDIS} # Failed opening the temp RDB file temp-1.rdb (in server root dir /data) for saving: Permission denied"
 UNSAFE_BOOTSTRAP = "2027-01-05 10:00:08 0 [ERROR] WSREP: It may not be safe to bootstrap the cluster from this node."
 PID_FILE = "FATAL pidfile exists, another instance running?"
+UNSYNCED = Risk(("power-cut",), "nothing is synced", "Set fsync", cost="latency")
 ASYNCHRONOUS = Risk(("failover",), "replication is asynchronous", "Wait for a replica", cost="latency")
 
 
@@ -115,6 +118,16 @@ def test_a_failed_save_is_quoted_and_comes_before_other_changes(tmp_path):
     assert finding[WHY_LABEL][0].endswith(f"one logged: {DENIED.partition('# ')[2]}")
     assert NEW_LINES_LABEL not in finding
     assert (bool(explain_failed_save({"one"}, [own])), explain_failed_save({"two"}, [own])) == (True, "")
+
+
+@pytest.mark.parametrize(("evidence", "actions"), [({"killed_ms": 200.0}, [UNSYNCED.action]), ({}, [])])
+def test_a_power_cut_that_failed_only_after_its_kill_explains_a_loss_but_counts_as_no_test(tmp_path, evidence, actions):
+    run = begin_run(UNSYNCED)
+    run.add_call(STOP_S, BACK_S, "nemesis:0", "power", {"nodes": NODES, "evidence": evidence}, type_="fail", error="the disk is busy")
+    own, _ = assess(tmp_path, run.add_load(lambda at, *_: LOSE if at < STOP_S else REFUSE if at < BACK_S else None, rate=5))
+    assert [fix.action for fix in own.fixes] == actions
+    (fault,) = read_recorded_case(Path(own.path)).timeline.faults
+    assert not fault.exercised
 
 
 def crash_at_start(kind):
