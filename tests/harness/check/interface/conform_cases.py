@@ -41,3 +41,7 @@ def conform(*calls, signature=SIGNATURE, keyed="auto", is_run=True):
 
 def named(key, value=None):
     return {"key": key, "value": value}
+
+
+def make_checker(signature=SIGNATURE, **members):
+    return type("Checker", (), {"signature": signature} | members)()

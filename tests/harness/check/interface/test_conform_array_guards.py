@@ -15,7 +15,7 @@ from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays import call_classes, tokens
 from splitbrain.harness.history.arrays.call_classes import CallClass
 from splitbrain.harness.history.history import History
-from tests.harness.check.interface.conform_cases import OPERATIONS, SIGNATURE, build, conform, named
+from tests.harness.check.interface.conform_cases import OPERATIONS, build, conform, make_checker, named
 
 
 class Arrays(History):
@@ -32,10 +32,6 @@ def make_arrays(*calls):
     history = Arrays(build(*calls).ops)
     history.table = "table"
     return history
-
-
-def make_checker(signature=SIGNATURE, **members):
-    return type("Checker", (), {"signature": signature} | members)()
 
 
 @pytest.fixture

@@ -14,8 +14,7 @@ from splitbrain.harness.compiled.policy import Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
 from testkit.checkers.histories_samples import with_txns
-from tests.harness.check.interface.conform_cases import build
-from tests.harness.check.interface.test_conform_array_guards import make_checker
+from tests.harness.check.interface.conform_cases import build, make_checker
 from tests.harness.history.both_paths import generate_ops, make_all_large
 
 WRITE = ("txn", [["w", "x", 1]], "ok", [["w", "x", 1]])
