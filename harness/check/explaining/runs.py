@@ -83,11 +83,16 @@ def _add_restart_fixes(evidence: Evidence, results: Results) -> None:
         add_proxy_start_fixes(evidence.case, plan.failure, results)
 
 
+def _add_failover_advice(evidence: Evidence, results: Results) -> None:
+    plan = _read_own_plan(evidence)
+    add_failover_advice(evidence.case, plan, results)
+    add_forced_stop_cure(evidence.case, plan.failure, results)
+
+
 def _add_restarts(evidence: Evidence, results: Results) -> None:
     add_left_down(results, evidence.case.context, evidence.case.timeline)
     explain_reboots(results, evidence.case.context)
     add_route_loop_fixes(evidence.case, results)
-    add_forced_stop_cure(evidence.case, _read_own_plan(evidence).failure, results)
 
 
 def _add_known_finding(evidence: Evidence, results: Results) -> None:
@@ -112,7 +117,7 @@ EXPLANATIONS = [
     ),
     Explanation("the search for a fix", _add_fixes),
     Explanation("the search for a fix of a restart", _add_restart_fixes),
-    Explanation("the advice on failovers", lambda evidence, results: add_failover_advice(evidence.case, _read_own_plan(evidence), results)),
+    Explanation("the advice on failovers", _add_failover_advice),
     Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
     Explanation("the comparison with the restart policies", _add_restarts),
     Explanation("the summary of the restarts", lambda evidence, results: explain_restarts_meanwhile(evidence.case, results)),

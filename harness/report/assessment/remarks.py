@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment_rules import lacks_only_time
+from splitbrain.harness.check.remedies import forced_stops
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.protocols.failover_managers import FAILOVER_UNDECIDED, NO_FAILOVER
@@ -91,7 +92,7 @@ def describe_scope(results: Results, is_brief: bool = False) -> Iterator[Part]:
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
-    yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
+    yield "shutdown", _collect(results, _describe_forced_stops)
     yield NOT_TESTED, _describe_gaps(results, is_brief)
     yield "combinations", list(_describe_episodes(results))
     if results.valid is not False and not is_brief:
@@ -275,6 +276,12 @@ def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
     if own.valid is not True:
         return []
     return [reason.headline for reason in own.list_reasons() if reason.code not in SHOWN_ELSEWHERE]
+
+
+def _describe_forced_stops(row: AssessedRow, own: Results) -> list[str]:
+    """Return the shutdowns that ended with a kill, unless a warning tells of them with their cause."""
+    is_told = any(cure.mechanism == forced_stops.MECHANISM for cure in row.cures)
+    return [] if is_told else list(own.coverage.get("forced_stops", ()))
 
 
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:

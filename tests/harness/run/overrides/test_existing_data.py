@@ -277,7 +277,7 @@ async def test_no_container_is_replaced_whose_data_is_named_after_its_generated_
         facts = {"service": service, "data_folders": ("/data",), "names_data_by_host": True}
         (system,) = await survey(msgspec.structs.replace(describe("redis-server *:6379"), **facts))
         log = Mock()
-        record_subject(Mock(system=system, facts=Mock(absent_members=[])), "", log)
+        record_subject(Mock(system=system, facts=Mock(absent_members=[], project=Mock(containers={}))), "", log)
         name, fields = to_pair(*log.emit.call_args.args)
         return make_part(services=[service], folder=folder, events=[{"event": name, **fields}])
 
