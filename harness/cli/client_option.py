@@ -7,6 +7,8 @@ import shlex
 import shutil
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.decisions.behind import may_be_application
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, seal_arguments
@@ -26,8 +28,10 @@ def read_client_option(text: str) -> dict[str, str]:
     return {"client": program if is_on_path else os.path.abspath(program), ARGUMENTS: shlex.join(arguments)}
 
 
-def seal_client_arguments(plan: Plan) -> None:
-    """Seal the values in the arguments of the plan's client program. A foreign plan must have had its consent, which shows them."""
-    if may_be_application(plan.target) and (arguments := plan.target_options.get(ARGUMENTS)):
-        folder = Path(plan.target).parent  # that of a system file, or else the current one
-        plan.target_options = plan.target_options | {ARGUMENTS: seal_arguments(str(arguments), folder)}
+def seal_client_arguments(plan: Plan) -> Plan:
+    """Return the plan with the values in its client's arguments sealed. A foreign plan must have had its consent, which shows them."""
+    arguments = plan.target_options.get(ARGUMENTS)
+    if not arguments or not may_be_application(plan.target):
+        return plan
+    folder = Path(plan.target).parent  # that of a system file, or else the current one
+    return replace(plan, target_options=plan.target_options | {ARGUMENTS: seal_arguments(str(arguments), folder)})

@@ -68,7 +68,7 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     if is_system_file(target):
         check_origin(target, bool(options.get("allow_code")))
         apply_file_defaults(plan, explicit)
-    seal_client_arguments(plan)
+    plan = seal_client_arguments(plan)
     if plan.urls:
         complete_url_plan(plan, explicit, from_file=replay is not None)
     elif unused := sorted(explicit & {"max_connections", "max_traffic"}):

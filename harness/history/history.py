@@ -14,7 +14,8 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, SKIPPED_PROCESS, Op
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.arrays.columns import Columns, Decodable, LazyOps
+    from splitbrain.harness.history.arrays.columns import Columns, LazyOps
+    from splitbrain.harness.history.arrays.decodable import Decodable
     from splitbrain.harness.history.arrays.outline import Mask, Outline
     from splitbrain.harness.history.arrays.table import Table
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
@@ -88,7 +89,7 @@ class History:
 
     def where(self, chosen: Mask) -> Iterator[Op]:
         """Yield the ops that a mask over the outline selects. In a large history they are decoded in small batches."""
-        from splitbrain.harness.history.arrays.columns import decode_in_batches
+        from splitbrain.harness.history.arrays.decodable import decode_in_batches
 
         positions, arrays = chosen.nonzero()[0], self._get_undecoded()
         if arrays is not None:

@@ -238,7 +238,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
     if is_system_file(target):
         check_origin(target, options.allow_code)
         apply_file_defaults(plan, options.explicit)
-    seal_client_arguments(plan)
+    plan = seal_client_arguments(plan)
     plan.healthy, plan.seed, plan.store = 2.0, int(plan_options["seed"]), str(plan_options["store"])
     if plan.urls:
         hint = "use `splitbrain shrink` on a failing run, or search a copy that it starts with --cluster local or docker"

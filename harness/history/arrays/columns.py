@@ -14,7 +14,7 @@ from __future__ import annotations
 import gc
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, overload
+from typing import TYPE_CHECKING, Any, overload
 
 import msgspec
 
@@ -29,13 +29,12 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from splitbrain.harness.history.arrays.outline import Outline
+    from splitbrain.harness.history.arrays.decodable import Decodable
     from splitbrain.harness.history.arrays.table import Table
 
 MIN_COLUMN_BYTES = 1_800_000  # bytes; for smaller files the general reader is faster than loading the kernels
 NO_RESULT, IS_TRUE, IS_FALSE, PAIRED = range(4)  # the column `result`; [I,true] and [I,false] add PAIRED - 1 to IS_TRUE and IS_FALSE
 MAX_OP_NAMES = 127
-BATCH_OPS = 1024
 # Matches a value that is a list of micro-ops, in JSON or EDN.
 TXN_PATTERN = re.compile(rb""""value" *: *\[ *\[ *"(?:append|r|w)" *,|:value \[\[:(?:append|r|w) """)
 
@@ -144,32 +143,6 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
 
     table = read_table(data, begin, end, ours=ours)
     return None if table is None else view_as_columns(table)
-
-
-class Decodable(Protocol):
-    """Columns from which single ops can be decoded, and which give their outline without that."""
-
-    @property
-    def kind(self) -> NDArray[np.int8]: ...
-
-    @property
-    def outline(self) -> Outline: ...
-
-    def ops(self, numbers: NDArray[np.int64]) -> list[Op]: ...
-
-
-def decode_in_batches(columns: Decodable, positions: Any) -> Iterator[Op]:
-    """Yield the ops at these positions, without keeping them."""
-    for first in range(0, len(positions), BATCH_OPS):
-        yield from columns.ops(positions[first : first + BATCH_OPS])
-
-
-def decode_times(columns: Decodable) -> NDArray[np.int64]:
-    """Return the time of each op in ns. This is for times with a decimal point: only Python rounds them as the general reader does."""
-    import numpy as np
-
-    count = len(columns.kind)
-    return np.fromiter((op.time for op in decode_in_batches(columns, np.arange(count))), np.int64, count)
 
 
 class LazyOps(Sequence[Op]):

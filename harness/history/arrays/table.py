@@ -35,7 +35,7 @@ from splitbrain.harness.history.arrays import field_kernels as fields
 from splitbrain.harness.history.arrays import shapes
 from splitbrain.harness.history.arrays import table_kernels as kernels
 from splitbrain.harness.history.arrays.codes import NULL, OPAQUE, RECENT_SPANS, Strings, number_codes
-from splitbrain.harness.history.arrays.columns import decode_in_batches, decode_times
+from splitbrain.harness.history.arrays.decodable import decode_in_batches, decode_times
 from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
 from splitbrain.harness.history.arrays.line_order import DISAGREEING_FIELDS, decode_nemesis_lines
 from splitbrain.harness.history.arrays.nodes import Nodes, parse_nodes

@@ -25,6 +25,7 @@ import msgspec
 from splitbrain.harness.compiled.policy import use_kernels
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.columns import NULL, STRING, TXN_PATTERN
+from splitbrain.harness.history.arrays.decodable import decode_times
 from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
 from splitbrain.harness.history.arrays.line_order import decode_nemesis_lines
 from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
@@ -107,9 +108,7 @@ class TxnColumns(NamedTuple):
     @property
     def outline(self) -> Outline:
         """The ops without their values."""
-        from splitbrain.harness.history.arrays.txn_outline import build_txn_outline
-
-        return build_txn_outline(self)
+        return _build_outline(self)
 
     def ops(self, positions: Ints) -> list[Op]:
         """Decode the ops at these positions. This takes about 3 us per op in JSON, and 15 us in EDN."""
@@ -225,3 +224,27 @@ def _pair_lines(kind: NDArray[np.int8], process: Ints, line_mop_count: Ints) -> 
     columns[3] = np.empty(invocation_count, np.int8)
     txn_count = pair_txn_lines(kind, dense_process, line_mop_count, np.full(dense_process.max() + 1, -1, np.int64), *columns, NEVER)
     return tuple(columns) if txn_count == invocation_count else None
+
+
+def _build_outline(txns: TxnColumns) -> Outline:
+    """Return the outline that `build_outline` would give for the decoded ops, so that a report decodes only those that it shows."""
+    import numpy as np
+
+    from splitbrain.harness.history.arrays.codes import Strings, number_codes
+    from splitbrain.harness.history.arrays.field_kernels import has_decimal_times
+    from splitbrain.harness.history.arrays.outline import Outline
+
+    names = {"txn": 0}
+    strings, codes = Strings(), txns.node.copy()
+    strings.intern(np.frombuffer(txns.data, np.uint8), codes)
+    code_numbers, distinct = number_codes(codes)
+    name_numbers = [names.setdefault(strings.decode(code) if code else "", len(names)) for code in distinct.tolist()]
+    f, node = np.zeros(len(codes), np.int32), np.array(name_numbers, np.int32)[code_numbers]
+    time = decode_times(txns) if has_decimal_times(txns.fields) else txns.stamp.copy()
+    erred = np.zeros(len(codes), np.bool_)
+    erred[txns.errors[:, 0]] = True
+    for position, op in txns.odd.items():
+        f[position] = names.setdefault(op.f, len(names))
+        node[position] = names.setdefault("" if op.node is None else str(op.node), len(names))
+        time[position], erred[position] = op.time, op.error is not None
+    return Outline(txns.kind, txns.process, time, f, node, erred, list(names))
