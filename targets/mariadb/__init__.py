@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
@@ -29,7 +30,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
 from splitbrain.targets.joint_search import search_jointly
-from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
+from splitbrain.targets.mariadb import detect, filters, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -129,6 +130,17 @@ class Mariadb(SqlDatabase):
         """Return the URL's servers, with their login and TLS settings."""
         return read_mysql_url(url)
 
+    async def survey(self, site: Site) -> Survey:
+        """Inspect the servers, for the database that the run will use."""
+        with contextlib.suppress(*REQUEST_ERRORS):  # the inspection explains that
+            await self._choose_database(site)
+        return await super().survey(site)
+
+    async def _choose_database(self, site: Site) -> None:
+        """On a copy, use the application's database if only that is replicated."""
+        if self.run_facts.is_on_copy and not self.opt["database"]:
+            self.opt = {**self.opt, "database": await filters.choose_database(site, self.opt)}
+
     async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks of a binary log that nothing purges, and of the container's memory limit."""
         own = await standing_risks.read_standing_risks(access) if self.serves(access.node) else []
@@ -187,6 +199,7 @@ class Mariadb(SqlDatabase):
 
     async def read_settings(self, access: Access) -> None:
         """Read the servers' product and cluster type, and create the run's tables. Raise UsageError if the options do not work there."""
+        await self._choose_database(access.site)
         await self.adopt_settings(access)
         if self.opt["isolation"] == "read-uncommitted":
             message = "this server's own isolation level is READ UNCOMMITTED, which promises nothing that a load could check"

@@ -24,8 +24,10 @@ from splitbrain.targets.mariadb import layout
 from splitbrain.targets.mariadb.client import configure_session
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE, OPERATOR_MARKS
+from splitbrain.targets.mariadb.filters import Filters, list_deprived, read_filters
 from splitbrain.targets.mariadb.group import Member, read_member
 from splitbrain.targets.mariadb.reach import UNSEEN_FILTERS, Inspection
+from splitbrain.targets.mariadb.tables import SYSTEM_DATABASES, list_databases
 from splitbrain.targets.mariadb.topology import connect, is_applying, is_running, read_galera_status, read_replica_status
 from splitbrain.targets.mariadb.variables import is_on, normalize, read_session_variables, read_variables
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
@@ -35,7 +37,6 @@ from splitbrain.targets.sql.reach import Reach
 from splitbrain.targets.sql.tls import explain_tls_error
 
 QUERY_TIMEOUT_S, FACTS_TIMEOUT_S = 3.0, 10.0
-SYSTEM_DATABASES = ("mysql", "sys", "information_schema", "performance_schema")
 STATE_SQL = """select @@version, @@global.read_only, @@global.innodb_flush_log_at_trx_commit, @@global.log_bin, @@global.sync_binlog,
 @@global.innodb_doublewrite"""
 USER_TABLES_SQL = f"""from information_schema.tables where table_type = 'BASE TABLE'
@@ -66,6 +67,7 @@ class ServerState(NamedTuple):
     usable              the existing databases in which the user may create tables
     applies             although `source` is None, it is seen to be a replica
     logs_statements     binlog_format is STATEMENT, and the binary log is on
+    filters             what it logs and replicates
     """
 
     version: str
@@ -84,6 +86,7 @@ class ServerState(NamedTuple):
     lacks: tuple[str, ...] = ()
     applies: bool = False
     logs_statements: bool = False
+    filters: Filters = {}
 
     @property
     def follows(self) -> bool:
@@ -156,6 +159,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         fails_over=is_group or bool(manager),
     )
     survey = _note_retries(survey, server_states)
+    survey = _note_deprived_replicas(survey, nodes, states, options.get("database", ""))
     if not is_by_url(options):
         accesses = [Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)) for node in nodes]
         absent = await layout.find_absent_members(accesses, primaries, is_group)
@@ -252,7 +256,7 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any], ti
 async def _read_state(connection: MariadbConnection, database: str) -> ServerState:
     galera_status, row = await read_galera_status(connection), (await connection.ask(STATE_SQL))[0]
     grants = [text for (text,) in await connection.ask("show grants")]
-    names = [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
+    names = await list_databases(connection)
     settings = await read_variables(connection, "innodb_snapshot_isolation")
     settings |= await read_session_variables(connection, "innodb_snapshot_isolation", "binlog_format", "partial_revokes", *READ_ONLY_NAMES)
     has_patterns, is_read_only = not is_on(settings.get("partial_revokes")), any(is_on(settings.get(name)) for name in READ_ONLY_NAMES)
@@ -278,6 +282,7 @@ async def _read_state(connection: MariadbConnection, database: str) -> ServerSta
         lacks=tuple(each for each in PRIVILEGES if not may(each, database)),
         applies=source is None and await is_applying(connection),
         logs_statements=is_on(row[3]) and settings.get("binlog_format") == "STATEMENT",
+        filters=await read_filters(connection),
     )
 
 
@@ -408,6 +413,16 @@ def _note_retries(survey: Survey, servers: Sequence[ServerState]) -> Survey:
     if not failing or has_stopped or all(server.follows for server in servers):
         return survey._replace(retry_s=retry_s)
     return survey._replace(retry_s=retry_s, is_retrying=True, way_out=format_retry_hint(retry_s, "the cause of that error"))
+
+
+def _note_deprived_replicas(survey: Survey, nodes: Sequence[Node], states: Mapping[str, ServerState], database: str) -> Survey:
+    """Add the replicas that get none of the run's writes, so that no row counts them as tested."""
+    deprived = list_deprived({name: server.filters for name, server in states.items()}, database)
+    if not deprived:
+        return survey
+    names = display_names([node for node in nodes if node.name in deprived])
+    warning = f"replication filters keep the run's writes from {names}; to test that replication, name its database: -o database=NAME"
+    return survey._replace(replicas=len(nodes) - len(deprived), without_replica=tuple(deprived), warnings=(*survey.warnings, warning))
 
 
 def _describe_missing_members(states: Iterable[ServerState], local_count: int) -> str:

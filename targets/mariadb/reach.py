@@ -6,13 +6,13 @@ any database but not CREATE DATABASE; a replica that is taken for a primary; and
 
 from __future__ import annotations
 
-import fnmatch
 import re
 from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.mariadb.connection import MariadbConnection
+from splitbrain.targets.mariadb.filters import matches
 from splitbrain.targets.mariadb.tables import TABLES
 from splitbrain.targets.mariadb.topology import ER_PARSE_ERROR
 from splitbrain.targets.mariadb.variables import is_on, read_session_variables, read_status
@@ -25,7 +25,6 @@ OWN_SESSIONS_SQL = "select count(*) from information_schema.processlist where us
 HOURLY_LIMIT = re.compile(r"\b(MAX_(?:QUERIES|UPDATES|CONNECTIONS)_PER_HOUR) ([1-9]\d*)")
 AMPLE_PER_HOUR = {"MAX_CONNECTIONS_PER_HOUR": 10_000, "MAX_UPDATES_PER_HOUR": 1_000_000, "MAX_QUERIES_PER_HOUR": 1_000_000}
 REPLICA_COMMANDS = ("com_change_master", "com_change_replication_source", "com_start_slave", "com_slave_start", "com_replica_start")
-FILTER = re.compile(r"Replicate_(Do|Ignore|Wild|Rewrite)_(DB|Table|Do_Table|Ignore_Table)")
 DATABASE_HINT = "name an existing database for the run's tables, in the URL or with -o database=NAME"
 UNSEEN_FILTERS = (
     "a replica whose filters could not be read may be connected, and replicate-wild-do-table (such as %.t%) would stop it at the run's "
@@ -60,13 +59,10 @@ class Inspection:
                 self._reach.reaches.append(f"the run counts towards this user's {name} of {limit}")
 
     def check_filters(self, source: Mapping[str, Any]) -> None:
-        """Note the filters in a replica's status."""
-        if filters := [f"{name}={value}" for name, value in source.items() if value and FILTER.fullmatch(name)]:
-            self._reach.warnings.append(f"{self._name} filters what it replicates ({'; '.join(filters)}), and may not get the run's tables")
-        patterns = str(source.get("Replicate_Wild_Do_Table") or "").translate(str.maketrans("%_", "*?", "\\")).split(",")
+        """Note a filter in a replica's status with which the run would stop that replica."""
 
         def passes(table: str) -> bool:
-            return any(fnmatch.fnmatch(f"{schema_name('000000')}.{table}", pattern) for pattern in patterns)
+            return matches(source, "Replicate_Wild_Do_Table", f"{schema_name('000000')}.{table}")
 
         if not self._database and not passes("") and any(map(passes, (*TABLES, *TABLE_NAMES, TABLE))):
             cause = f"replicate-wild-do-table on {self._name} would pass the run's tables but not its database, which stops that replica"

@@ -87,18 +87,22 @@ async def is_applying(connection: MariadbConnection) -> bool:
     return False
 
 
-async def read_binlog_position(connection: MariadbConnection) -> tuple[str, int]:
-    """Return the file and position of the primary's binary log. Raise Definite if it has none."""
+async def read_binlog_status(connection: MariadbConnection) -> dict[str, Any]:
+    """Return the position and the filters of the server's binary log; {} if it has none."""
     for statement in ("show master status", "show binary log status"):  # MySQL has only the second one from 8.4 on
         try:
-            rows = await connection.ask(statement)
+            return next(iter(await connection.query_dicts(statement)), {})
         except Definite as error:
-            if str(error).startswith(ER_PARSE_ERROR):
-                continue
-            raise
-        if rows:
-            return str(rows[0][0]), int(rows[0][1])
-    raise Definite("the primary has no binary log")
+            if not str(error).startswith(ER_PARSE_ERROR):
+                raise
+    return {}
+
+
+async def read_binlog_position(connection: MariadbConnection) -> tuple[str, int]:
+    """Return the file and position of the primary's binary log. Raise Definite if it has none."""
+    if not (status := await read_binlog_status(connection)):
+        raise Definite("the primary has no binary log")
+    return str(status["File"]), int(status["Position"])
 
 
 async def is_follower(connection: MariadbConnection) -> bool:

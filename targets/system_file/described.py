@@ -143,9 +143,9 @@ class DescribedSystem(FileTarget):
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check the nodes, and warn if the run's data will stay."""
         await check_nodes(self.file, self._list_accesses(site))
-        if self.file.removes_by_id and self.file.listing is None and not self.is_on_copy:
+        if self.file.removes_by_id and self.file.listing is None and not self.run_facts.is_on_copy:
             return [f"{self.path.name} has no `list`, so `cleanup` leaves the items whose id was never answered"]
-        if self.file.cleanup or self.is_on_copy:
+        if self.file.cleanup or self.run_facts.is_on_copy:
             return []
         also = ", and what `setup` creates" if self.file.setup else ""
         return [f"{self.path.name} has no `cleanup`, so the run leaves its keys, which begin with {site.run_id or 'RUN_ID'}-{also}"]

@@ -76,6 +76,8 @@ class Connection:
         self.statements.append(statement)
         self.rows = self.server.answer(statement, values)
         self.description = None if self.rows is None else [("column",)] * len(self.rows[0] if self.rows else "x")
+        if statement == "show master status":
+            self.description = [("File",), ("Position",)]
         return 1
 
     def fetchall(self):

@@ -27,7 +27,6 @@ class FileTarget(Target):
     disks         where its nodes keep their data
     own_options   the options that the file declares
     has_program   a client program sends the load
-    is_on_copy    the system is removed after the run, so nothing is left in it
     """
 
     path: ClassVar[Path]
@@ -36,7 +35,6 @@ class FileTarget(Target):
     disks: ClassVar[DiskRequest]
     own_options: ClassVar[Mapping[str, Option]]
     has_program: ClassVar[bool] = False
-    is_on_copy = False
 
     def get_program(self) -> str:
         """Return the path or name of its client program, or ""."""

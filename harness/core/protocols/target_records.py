@@ -33,6 +33,7 @@ class RunFacts(NamedTuple):
     untried_logins     the logins that the containers offer, until `check_login` has chosen one
     follower_refusals  the `Definite` errors that `ready` raised on the followers of the healthy system
     workload_name      in a run on created nodes: the workload, so that `set_up` can prepare just what that needs
+    is_on_copy         the system is removed after the run, so nothing is left in it
     """
 
     servers: Sequence[Server] = ()
@@ -41,6 +42,7 @@ class RunFacts(NamedTuple):
     untried_logins: Sequence[OfferedLogin] = ()
     follower_refusals: frozenset[str] = frozenset()
     workload_name: str = ""
+    is_on_copy: bool = False
 
 
 class Limitations(NamedTuple):

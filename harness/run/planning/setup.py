@@ -269,8 +269,8 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     plan, workload = settle_workload(plan, target)
     if not plan.attach and not plan.crash and sweep is None:  # a sweep also crashes what the first write creates
         target.run_facts = target.run_facts._replace(workload_name=workload.name)
+    target.run_facts = target.run_facts._replace(is_on_copy=bool(plan.compose_files))
     if isinstance(target, FileTarget):
-        target.is_on_copy = bool(plan.compose_files)
         target.accept_run(workload.name, bool(plan.via))
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
         plan = replace(plan, workload_options={**choose_default_options(plan, target, workload, sweep), **plan.workload_options})

@@ -422,7 +422,7 @@ async def _inspect_system(
         report.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
         if isinstance(target, FileTarget):
             report.workloads = list(target.list_workloads())  # it refuses all others
-            target.is_on_copy = is_copy
+        target.run_facts = target.run_facts._replace(is_on_copy=is_copy)
         report.workload = next(iter(list_workloads(target)), "")
         site = await environment.site(system.instances, cls.ports, target.opt)
         await deadline.run(settle_logins(target, site, is_copy))

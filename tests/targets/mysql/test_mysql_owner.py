@@ -191,3 +191,21 @@ def test_level_at_which_no_load_can_be_checked_is_refused(primary, level, binlog
 
 async def test_listed_statements_are_those_that_are_sent(primary, monkeypatch):
     await check_listed_statements(monkeypatch, MariadbConnection, primary.url, "read-committed")
+
+
+def test_a_replica_that_filters_the_runs_database_counts_as_untested(shops):
+    urls = [server.admin_url for server in shops]
+    found = survey(*urls)
+    assert (found.replicas, found.without_replica) == (2, ("n2",))
+    assert survey(*urls, database="shop").without_replica == ()
+
+
+@pytest.mark.parametrize("product", PRODUCTS)
+def test_a_copy_writes_to_the_database_that_the_primary_logs(product):
+    with open_mysql_shops(product, ["--binlog-do-db=shop"], []) as (primary, replica):
+        replica.follow(primary)
+        assert survey(primary.admin_url, replica.admin_url).replicas == 1
+        target, site = make_target(primary.admin_url, replica.admin_url)
+        target.run_facts = target.run_facts._replace(is_on_copy=True)
+        asyncio.run(target.read_settings(target.access(site.nodes[0], site)))
+        wait_until(lambda: replica.admin("show tables from shop like '%things'"))
