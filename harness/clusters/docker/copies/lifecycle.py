@@ -42,6 +42,7 @@ from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_mo
 from splitbrain.harness.clusters.docker.copies.settings.settings_files import read_original_folders
 from splitbrain.harness.clusters.docker.copies.settings.settings_writer import seed_named_files
 from splitbrain.harness.clusters.docker.copies.start.evidence import register_copy_secrets, store_logs_on_failure
+from splitbrain.harness.clusters.docker.copies.start.second_starts import list_followers
 from splitbrain.harness.clusters.docker.copies.start.set_up_command import run_set_up
 from splitbrain.harness.clusters.docker.copies.start.starting import start_services
 from splitbrain.harness.clusters.docker.copies.start.waiting import READY_TIMEOUT_S, ReadinessWait
@@ -124,7 +125,9 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         for note in copy.notes:
             say(f"note: {note}")
         _workers[source].update(settings.workers)
-        readiness = ReadinessWait(engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services)
+        readiness = ReadinessWait(
+            engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services, followers=list_followers(copy)
+        )
         with _name_gaps_on_failure(blueprint), engine.translate_errors("starting the copy"):
             seed_named_files(engine, compose, copy, settings.stored_settings)
             notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
@@ -257,7 +260,7 @@ def _start_copy(
         say("running the set-up command")
         run_set_up(copy, set_up, limit_s or READY_TIMEOUT_S, threading.Event())
         readiness.wait()
-    return list(readiness.notes.values())
+    return [*readiness.second_starts.notes.values(), *readiness.notes.values()]
 
 
 def _bring_up(start: Callable[[threading.Event], Completed], readiness: ReadinessWait, needs_health: bool) -> None:

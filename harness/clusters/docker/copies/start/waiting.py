@@ -1,6 +1,6 @@
 """Waits until the containers of a copy are ready, and says which ones it waits for.
 
-    it has exited                       ready with code 0; otherwise the start has failed
+    it has exited                       ready with code 0; otherwise the start has failed (but see second_starts.py)
     its entry point prepares a database not ready: the server that answers now is a temporary one
     it has a health check               ready once that passes
     it listens on a port, or only idles ready
@@ -22,6 +22,7 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.copies.disks.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.start.evidence import quote_logs
+from splitbrain.harness.clusters.docker.copies.start.second_starts import SecondStarts
 from splitbrain.harness.clusters.docker.copies.start.stalls import STALLED, StallWatch
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.labels import ONEOFF, PROJECT, SERVICE
@@ -76,6 +77,7 @@ class ReadinessWait:
 
     `workers` are the services that `list_workers` has returned for an earlier copy. No hint suggests leaving out one of the
     `data_services`. `is_ignored` selects containers by their ids. `stalled` has what the logs of each service that has stalled say.
+    The `followers` get a second start.
     """
 
     def __init__(
@@ -87,7 +89,9 @@ class ReadinessWait:
         workers: Collection[str] = (),
         data_services: Collection[str] = (),
         is_ignored: Callable[[str], bool] = lambda _: False,
+        followers: Collection[str] = (),
     ) -> None:
+        self.second_starts = SecondStarts(engine, followers)
         self._workers, self._data_services, self._is_ignored = workers, data_services, is_ignored
         self._engine, self._project, self._say, self._limit_s = engine, project, say, limit_s
         self._listening: set[tuple[str, str]] = set()  # this and the next have results of `_identify_start`
@@ -122,6 +126,7 @@ class ReadinessWait:
                 self._note_stalls(awaited)
                 return
             self._check_restarts(awaited)
+            self.second_starts.start_next(awaited)
             if not deadline.left():
                 self._give_up(waiting, deadline.limit_s)
             if time.monotonic() >= report_at:
@@ -176,6 +181,8 @@ class ReadinessWait:
 
     def _explain_wait(self, container: Inspection, needs_health: bool) -> str:
         """Return why a container is not ready yet, or "". Raise SetupError if it never will be."""
+        if self.second_starts.is_due(container):
+            return "has exited, and gets a second start"
         self._check_exit(container)
         status, health = container["State"]["Status"], _get_health(container)
         if status == "exited":

@@ -1,11 +1,12 @@
 """When a copy counts as ready, with an imitated Engine and clock. A service is a function from the time to its state."""
 
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.copies.start import stalls, waiting
+from splitbrain.harness.clusters.docker.copies.start import second_starts, stalls, waiting
 from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util import deadlines
@@ -85,6 +86,8 @@ def world(monkeypatch):
     monkeypatch.setenv(deadlines.SLOWDOWN_VARIABLE, "1")
     monkeypatch.setattr(waiting, "time", world)
     monkeypatch.setattr(stalls, "time", world)
+    monkeypatch.setattr(second_starts, "time", world)
+    monkeypatch.setattr(second_starts, "quote_logs", lambda *_: ["first words"])
     monkeypatch.setattr(deadlines, "clock", world)
     world.is_real = lambda: True
     monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
@@ -259,3 +262,31 @@ def test_a_member_that_fails_after_it_counted_as_ready_is_watched_only_while_it_
     monkeypatch.setattr(stalls, "quote_logs", lambda *_: [])
     world.services, world.now = {"standby": standby}, 10.0
     assert (list(stalls.await_stalls(world, ["standby"])), world.now) == (stalled, ends_at)
+
+
+def start_with_failing_replica(world, primary, second_try):
+    """Return the times of the replica's further starts, and the notes on them."""
+    starts = []
+    world.start = lambda name: starts.append(world.now)
+    world.services = {"primary": primary, "replica": lambda now: second_try if starts else State("exited", 1)}
+    readiness = waiting.ReadinessWait(world, "sb-abcdef", world.said.append, followers=["replica"])
+    readiness.wait()
+    return starts, list(readiness.second_starts.notes.values())
+
+
+@pytest.mark.parametrize(("ready_at", "started_at"), [(0, 0), (4, 4), (40, 10)])
+def test_a_failed_replica_is_started_again_once_the_others_have_had_their_time(world, ready_at, started_at):
+    starts, (note,) = start_with_failing_replica(world, change(State(), ready_at, SERVING), SERVING)
+    assert starts == [started_at]
+    assert "replica" in note and "first words" in note
+
+
+def test_a_replica_gets_no_third_start(world):
+    with pytest.raises(SetupError, match="replica exited with code 2"):
+        start_with_failing_replica(world, lambda now: SERVING, State("exited", 2))
+
+
+def test_only_a_server_that_depends_on_another_gets_a_second_start():
+    dependencies = {"primary": ("volume-owner",), "replica": ("primary",), "cache": (), "app": ("primary",)}
+    copy = SimpleNamespace(data_services=("primary", "replica", "cache"), dependencies=dependencies)
+    assert second_starts.list_followers(copy) == ["replica"]
