@@ -30,7 +30,18 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
 from splitbrain.targets.joint_search import search_jointly
-from splitbrain.targets.mariadb import detect, filters, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
+from splitbrain.targets.mariadb import (
+    detect,
+    filters,
+    fixes,
+    full_disk,
+    original_settings,
+    preflight,
+    standing_risks,
+    start,
+    tables,
+    topology,
+)
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT

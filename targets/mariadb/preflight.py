@@ -10,6 +10,7 @@ import asyncio
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.decisions.retries import format_retry_hint
@@ -86,7 +87,7 @@ class ServerState(NamedTuple):
     lacks: tuple[str, ...] = ()
     applies: bool = False
     logs_statements: bool = False
-    filters: Filters = {}
+    filters: Filters = MappingProxyType({})
 
     @property
     def follows(self) -> bool:

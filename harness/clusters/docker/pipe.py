@@ -46,7 +46,7 @@ def main(plan_json: str) -> int:
         signal.signal(number, signal.SIG_IGN)
     engine = Engine()
     with engine.translate_errors("starting the helper container"):
-        container = create_helper(engine, plan["name"], plan["command"], plan["labels"], host=plan["host"])
+        container = create_helper(engine, plan["name"], plan["command"], plan["labels"], host=plan["host"], image=plan["image"])
         try:
             stream = attach_stdio(engine, container)
             engine.api.start(container)

@@ -96,7 +96,7 @@ _open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 @contextlib.contextmanager
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
-    compose = Compose()
+    compose = _find_compose(source)
     blueprint, change = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
         ensure_images(engine, None, settings.offline, say)
@@ -139,6 +139,12 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             say(f"note: {note}")
         workers = (*_workers[source], *readiness.notes)
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=workers, stalled=readiness.stalled)
+
+
+@functools.cache
+def _find_compose(source: CopySource) -> Compose:
+    """Return the same program for all copies of a project, so that it is asked for its version once."""
+    return Compose()
 
 
 def remember_workers(source: CopySource) -> None:

@@ -73,7 +73,7 @@ def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labe
         settings["cpu_shares"] = CPU_SHARES
     settings["cap_add"] = [*CAPABILITIES, *settings.get("cap_add", ())]
     host = api.create_host_config(cap_drop=["ALL"], **settings)
-    image, argv = extra.pop("image", helper_tag()), list(command) if command else None
+    image, argv = extra.pop("image", "") or helper_tag(), list(command) if command else None
     if argv and engine.is_rootless:
         argv = enter_engine_network(argv)
     try:
@@ -144,6 +144,7 @@ def agent_argv(
     plan: dict[str, Any] = {
         "name": f"sb-{run_id}-helper-{secrets.token_hex(2)}",
         "command": ["python3", "-I", "-u", program, subcommand, run_id],
+        "image": helper_tag(),
         "labels": dict(labels),
         "keep": list(keep_running),
     }

@@ -8,6 +8,7 @@ controller's cache, because images do not trust the CAs that companies add to th
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import importlib.util
 import io
@@ -72,8 +73,9 @@ def recipe_tag(target: Target, recipe: Recipe) -> str:
     return f"splitbrain/{name}:{_digest(recipe_hash(recipe), _recipe_dockerfile(recipe))}"
 
 
+@functools.cache
 def helper_tag() -> str:
-    """Return the name of the fault agent's image."""
+    """Return the name of the fault agent's image. It is a hash of hundreds of files, which each process reads once."""
     contents = [f"{name} {hashlib.sha256(content).hexdigest()}" for name, content in sorted(_helper_files().items())]
     return f"splitbrain/helper:{_digest(_helper_dockerfile(), *contents)}"
 
