@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.core.decisions.overload import WINDOW_S
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
@@ -21,6 +22,7 @@ from splitbrain.harness.store.plan import Plan
 MAX_COPIES = 4  # they start one after the other, so a further one would come too late
 MIN_MEASURED_S = 3.0
 RECENT_S = 10.0
+START_CORES = 2  # which the start of a copy is assumed to keep busy, until one has been measured
 ONE_AT_A_TIME = "--jobs 1 plays one at a time"
 
 
@@ -34,12 +36,13 @@ class Baseline(NamedTuple):
 class Room(NamedTuple):
     """How many copies may run at once. `obstacle` says why that is one for good, as a clause.
 
-    With `has_spare`, nothing but the CPU's load speaks against one more.
+    With `has_spare`, nothing but the CPU's load speaks against one more. `row_busy` is the share of the CPU that a row takes, if measured.
     """
 
     copies: int
     obstacle: str = ""
     has_spare: bool = False
+    row_busy: float = 0.0
 
 
 def measure_baseline() -> Baseline:
@@ -48,28 +51,37 @@ def measure_baseline() -> Baseline:
 
 
 class RoomMeter:
-    """Measures the machine during one row. All of its load is charged to that row, so other programs make the estimate cautious."""
+    """Measures the machine during the rows that are played alone. All load is charged to them, so other programs make it cautious."""
 
     def __init__(self, baseline: Baseline) -> None:
         self._baseline, self._meter, self._began = baseline, CpuMeter(), time.monotonic()
+        self._measured_s = self._busy_s = 0.0
+
+    @property
+    def _row_busy(self) -> float:
+        """The mean of all rows, since one that only waits says little about the next."""
+        return self._busy_s / self._measured_s if self._measured_s else 0.0
 
     def estimate_room(self, located: Plan, jobs: int | None) -> Room:
-        """Return the room once the row has ended. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
+        """Return the room after each row. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
         if located.copy is None or not clock.is_real():
             return Room(1)
         copies = jobs or self._count_fitting_copies()
         if copies == 1:
             return Room(1)
-        room = limit_room(copies, located, is_measured=jobs is None)
+        room = limit_room(copies, located, is_measured=jobs is None)._replace(row_busy=self._row_busy)
         if jobs is not None or count_fitting_copies(0.0, self._baseline.free, list_shared_free_memory()) <= copies:
             return room
         return room._replace(has_spare=limit_room(copies + 1, located, is_measured=True).copies > copies)
 
     def _count_fitting_copies(self) -> int:
-        load = self._meter.measure()
-        if load is None or time.monotonic() - self._began < MIN_MEASURED_S:
+        load, now = self._meter.measure(), time.monotonic()
+        seconds, self._began = now - self._began, now
+        if load is None or seconds < MIN_MEASURED_S:
             return 1
-        return count_fitting_copies(max(load.busy, load.of_quota), self._baseline.free, list_shared_free_memory())
+        self._measured_s += seconds
+        self._busy_s += seconds * max(load.busy, load.of_quota)
+        return count_fitting_copies(self._row_busy, self._baseline.free, list_shared_free_memory())
 
 
 class _Sample(NamedTuple):
@@ -108,6 +120,32 @@ class SharedLoad:
 
     def _sum_recent_busy_s(self) -> float:
         return sum(sample.seconds * sample.busy for sample in self._recent)
+
+
+class StartLoad:
+    """Tells how many rows may be played while a copy starts. That is the heaviest load, and a row that it disturbs is played twice."""
+
+    def __init__(self, row_busy: float) -> None:
+        self._row_busy = row_busy
+        self._start_busy = min(1.0, START_CORES / (os.cpu_count() or 1))
+        self._window: deque[tuple[float, float]] = deque()  # the seconds and the load of each sample
+        self._peaks: list[float] = []
+
+    def allows(self, rows: int) -> bool:
+        """Return whether this many rows fit beside a start."""
+        return not rows or not self._row_busy or self._start_busy + rows * self._row_busy <= TARGET_BUSY
+
+    def add(self, seconds: float, busy: float, rows: int) -> None:
+        """Note the load during a start, beside which this many rows were played."""
+        self._window.append((seconds, busy - rows * self._row_busy))
+        if (window_s := sum(sample_s for sample_s, _ in self._window)) >= WINDOW_S:
+            self._peaks.append(sum(sample_s * load for sample_s, load in self._window) / window_s)
+            self._window.popleft()
+
+    def end_start(self) -> None:
+        """From now on, expect the highest load that a start has had for long enough to count as an overload."""
+        self._window.clear()
+        self._start_busy = max(self._peaks, default=0.0)
 
 
 def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequence[int]) -> int:

@@ -39,7 +39,7 @@ from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
-from splitbrain.harness.experiments.assessment.room import Room, SharedLoad
+from splitbrain.harness.experiments.assessment.room import Room, SharedLoad, StartLoad
 from splitbrain.harness.experiments.search.capacity import TARGET_BUSY
 from splitbrain.harness.store.assessment import Part
 
@@ -84,6 +84,7 @@ class SideBySide:
         self._may_start = True
         self._interruptions = 0
         self._meter, self._measured_at, self._load = CpuMeter(), time.monotonic(), SharedLoad()
+        self._start_load = StartLoad(room.row_busy)
 
     def play(self) -> None:
         """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
@@ -124,21 +125,28 @@ class SideBySide:
     def _list_staying(self) -> list[LaneState]:
         return [state for state in self._states if not state.is_leaving]
 
+    def _count_playing(self) -> int:
+        return sum(state.row is not None for state in self._states)
+
+    def _is_copy_starting(self) -> bool:
+        return any(not state.is_ready and not state.is_borrowed for state in self._list_staying())
+
     def _steer(self) -> None:
-        """Give each lane its next order, and start another if there is room."""
+        """Start another lane if there is room, and give each its next order. On a small machine, starts and rows take turns."""
         if self._interruptions:
             for state in self._states:
                 state.lane.interrupt(self._interruptions)
             return
+        is_calm, playing = self._check_calm(), self._count_playing()
+        if self._is_lane_wanted() and (is_calm or not playing) and self._start_load.allows(playing):
+            self._start_lane(is_borrowed=False)
         for state in self._list_staying():
             if state.is_ready and state.row is None:
-                self._employ(state)
+                if not self._is_copy_starting() or self._start_load.allows(self._count_playing() + 1):
+                    self._employ(state)
             elif not state.is_ready and not state.is_borrowed and not self._list_open_rows():  # its copy would come too late
                 state.is_leaving = True
                 state.lane.interrupt()
-        is_calm = self._check_calm()
-        if self._is_lane_wanted() and (is_calm or not self._list_staying()):
-            self._start_lane(is_borrowed=False)
         for state in self._states:
             state.had_company |= len(self._states) > 1
 
@@ -152,7 +160,7 @@ class SideBySide:
             state.is_leaving = True
             state.lane.send(None)
             return
-        is_copy_starting = self._is_lane_wanted() or not all(other.is_ready for other in self._list_staying())
+        is_copy_starting = self._is_lane_wanted() or self._is_copy_starting()
         state.row = state.last_row = choose_row_of_lane(rows, state.last_row, is_copy_starting)
         state.folder, state.had_company = "", False
         self._taken.add((state.row.service, state.row.failure))
@@ -168,7 +176,11 @@ class SideBySide:
         if load is None:
             return False
         busy = max(load.busy, load.of_quota)
-        self._load.add(self._measured_at - since, busy, len(self._states))
+        seconds, playing, is_starting = self._measured_at - since, self._count_playing(), self._is_copy_starting()
+        if is_starting:
+            self._start_load.add(seconds, busy, playing)
+        if playing:
+            self._load.add(seconds, busy, playing + is_starting)
         return busy <= TARGET_BUSY
 
     def _revise_copies(self) -> None:
@@ -183,7 +195,8 @@ class SideBySide:
         staying = self._list_staying()
         if self._interruptions or not self._may_start or not all(state.is_ready for state in staying):
             return False
-        return len(staying) < self._copies and bool(self._list_open_rows())
+        idle = [state for state in staying if state.row is None]
+        return len(staying) < self._copies and len(self._list_open_rows()) > len(idle)
 
     def _start_lane(self, is_borrowed: bool) -> None:
         work = partial(work_on_borrowed_copy, self._brief, self.unfit) if is_borrowed else partial(work_on_own_copy, self._brief)
@@ -211,6 +224,8 @@ class SideBySide:
         match message:
             case Ready():
                 state.is_ready = True
+                if not state.is_borrowed:
+                    self._start_load.end_start()
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)
