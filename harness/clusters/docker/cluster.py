@@ -39,7 +39,7 @@ from splitbrain.harness.clusters.docker.engine.helper import agent_argv, remove_
 from splitbrain.harness.clusters.docker.exits import OtherRuns
 from splitbrain.harness.clusters.docker.facts import folders as docker_folders
 from splitbrain.harness.clusters.docker.facts.container_settings import register_container_secrets
-from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
+from splitbrain.harness.clusters.docker.facts.facts import inspect_containers, reuse_files
 from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
@@ -116,6 +116,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
+        with reuse_files(engine):
+            await self._bring_up(engine)
+
+    async def _bring_up(self, engine: Engine) -> None:
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=self.is_copy)
         if MOVING_ADDRESSES in self.spec.needs:
             self._endpoints.expect_moves()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.harness.core.failures import find_failure
+from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.store.assessment import Part
 
 # Played one at a time, these two follow each other on a copy. That can decide the second: a Sentinel that has restarted knows its primary
@@ -16,6 +17,12 @@ def spoils_copy(part: Part) -> bool:
     """Return whether it is known in advance that no row can follow this one on its copy."""
     failure = find_failure(part.failure)
     return failure is not None and failure.spoils_copy
+
+
+def restarts_project(part: Part) -> bool:
+    """Return whether a row restarts all or most containers, which loads the machine like the start of a copy."""
+    failure = find_failure(part.failure)
+    return failure is not None and (failure.expects is Expectation.RETURN or failure.starts_from is not None)
 
 
 def list_heirs(waiting: Sequence[Part], failed_over: str) -> list[Part]:

@@ -51,19 +51,14 @@ def measure_baseline() -> Baseline:
 
 
 class RoomMeter:
-    """Measures the machine during the rows that are played alone. All load is charged to them, so other programs make it cautious."""
+    """Measures the machine during one row. All of its load is charged to that row, so other programs make the estimate cautious."""
 
     def __init__(self, baseline: Baseline) -> None:
         self._baseline, self._meter, self._began = baseline, CpuMeter(), time.monotonic()
-        self._measured_s = self._busy_s = 0.0
-
-    @property
-    def _row_busy(self) -> float:
-        """The mean of all rows, since one that only waits says little about the next."""
-        return self._busy_s / self._measured_s if self._measured_s else 0.0
+        self._row_busy = 0.0
 
     def estimate_room(self, located: Plan, jobs: int | None) -> Room:
-        """Return the room after each row. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
+        """Return the room once the row has ended. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
         if located.copy is None or not clock.is_real():
             return Room(1)
         copies = jobs or self._count_fitting_copies()
@@ -75,12 +70,10 @@ class RoomMeter:
         return room._replace(has_spare=limit_room(copies + 1, located, is_measured=True).copies > copies)
 
     def _count_fitting_copies(self) -> int:
-        load, now = self._meter.measure(), time.monotonic()
-        seconds, self._began = now - self._began, now
-        if load is None or seconds < MIN_MEASURED_S:
+        load = self._meter.measure()
+        if load is None or time.monotonic() - self._began < MIN_MEASURED_S:
             return 1
-        self._measured_s += seconds
-        self._busy_s += seconds * max(load.busy, load.of_quota)
+        self._row_busy = max(load.busy, load.of_quota)
         return count_fitting_copies(self._row_busy, self._baseline.free, list_shared_free_memory())
 
 
@@ -123,7 +116,10 @@ class SharedLoad:
 
 
 class StartLoad:
-    """Tells how many rows may be played while a copy starts. That is the heaviest load, and a row that it disturbs is played twice."""
+    """Tells what fits beside the start of a project's containers. That is the heaviest load, and a row that it disturbs is played twice.
+
+    Such a *start* is that of a copy, or a row that restarts all of one. Here, `rows` are only the other rows.
+    """
 
     def __init__(self, row_busy: float) -> None:
         self._row_busy = row_busy
@@ -131,12 +127,14 @@ class StartLoad:
         self._window: deque[tuple[float, float]] = deque()  # the seconds and the load of each sample
         self._peaks: list[float] = []
 
-    def allows(self, rows: int) -> bool:
-        """Return whether this many rows fit beside a start."""
-        return not rows or not self._row_busy or self._start_busy + rows * self._row_busy <= TARGET_BUSY
+    def allows(self, starts: int, rows: int) -> bool:
+        """Return whether these may run at once. How many rows may do so without a start is for `Room` to say."""
+        if not starts or starts + rows == 1 or not self._row_busy:
+            return True
+        return starts * max(self._start_busy, self._row_busy) + rows * self._row_busy <= TARGET_BUSY
 
     def add(self, seconds: float, busy: float, rows: int) -> None:
-        """Note the load during a start, beside which this many rows were played."""
+        """Note the load while a copy starts, beside which this many rows were played."""
         self._window.append((seconds, busy - rows * self._row_busy))
         if (window_s := sum(sample_s for sample_s, _ in self._window)) >= WINDOW_S:
             self._peaks.append(sum(sample_s * load for sample_s, load in self._window) / window_s)

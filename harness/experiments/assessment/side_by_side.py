@@ -36,7 +36,7 @@ from splitbrain.harness.experiments.assessment.lane import (
     work_on_own_copy,
 )
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs
+from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs, restarts_project
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.assessment.room import Room, SharedLoad, StartLoad
@@ -56,7 +56,7 @@ class LaneState:
     row          the one that it plays, as it was before that
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
-    had_company  another lane has existed during that row
+    had_company  another row was played, or a copy started, during that row
     unfit        why its copy suits only the rows that start from a failover
     """
 
@@ -125,8 +125,13 @@ class SideBySide:
     def _list_staying(self) -> list[LaneState]:
         return [state for state in self._states if not state.is_leaving]
 
-    def _count_playing(self) -> int:
-        return sum(state.row is not None for state in self._states)
+    def _list_playing(self) -> list[Part]:
+        return [state.row for state in self._states if state.row is not None]
+
+    def _has_room_for(self, is_start: bool) -> bool:
+        """Return whether a further start, or else a further row, fits beside what is going on."""
+        are_starts = [is_start, *map(restarts_project, self._list_playing()), *([True] if self._is_copy_starting() else [])]
+        return self._start_load.allows(are_starts.count(True), are_starts.count(False))
 
     def _is_copy_starting(self) -> bool:
         return any(not state.is_ready and not state.is_borrowed for state in self._list_staying())
@@ -137,18 +142,17 @@ class SideBySide:
             for state in self._states:
                 state.lane.interrupt(self._interruptions)
             return
-        is_calm, playing = self._check_calm(), self._count_playing()
-        if self._is_lane_wanted() and (is_calm or not playing) and self._start_load.allows(playing):
+        is_calm = self._check_calm() or not self._list_playing()
+        if self._is_lane_wanted() and is_calm and self._has_room_for(is_start=True):
             self._start_lane(is_borrowed=False)
         for state in self._list_staying():
             if state.is_ready and state.row is None:
-                if not self._is_copy_starting() or self._start_load.allows(self._count_playing() + 1):
-                    self._employ(state)
+                self._employ(state)
             elif not state.is_ready and not state.is_borrowed and not self._list_open_rows():  # its copy would come too late
                 state.is_leaving = True
                 state.lane.interrupt()
         for state in self._states:
-            state.had_company |= len(self._states) > 1
+            state.had_company |= len(self._list_playing()) > 1 or self._is_copy_starting()
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
@@ -159,6 +163,8 @@ class SideBySide:
         if not rows or is_surplus:
             state.is_leaving = True
             state.lane.send(None)
+            return
+        if not (rows := [row for row in rows if self._has_room_for(restarts_project(row))]):
             return
         is_copy_starting = self._is_lane_wanted() or self._is_copy_starting()
         state.row = state.last_row = choose_row_of_lane(rows, state.last_row, is_copy_starting)
@@ -176,7 +182,7 @@ class SideBySide:
         if load is None:
             return False
         busy = max(load.busy, load.of_quota)
-        seconds, playing, is_starting = self._measured_at - since, self._count_playing(), self._is_copy_starting()
+        seconds, playing, is_starting = self._measured_at - since, len(self._list_playing()), self._is_copy_starting()
         if is_starting:
             self._start_load.add(seconds, busy, playing)
         if playing:

@@ -7,11 +7,12 @@ forwarder or another helper container, which are in the host's pid namespace.
 
 from __future__ import annotations
 
+import contextlib
 import io
 import json
 import os
 import tarfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,8 @@ from splitbrain.harness.core.records.restarts import read_restart_policy
 TABLES = ("tcp", "tcp6")
 READ_TABLES_SCRIPT = """import glob, json, sys
 print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glob.glob(f'/proc/{p}/net/{t}')] for p in sys.argv[1:]}))"""
+
+_read_files: dict[int, dict[tuple[str, str, int], str | None]] = {}  # by the id of each client that is in `reuse_files`
 
 
 def inspect_containers(engine: Engine, nodes: Sequence[Node], with_data: bool = False) -> dict[str, Container]:
@@ -96,8 +99,25 @@ def list_processes(engine: Engine, inspection: Mapping[str, Any]) -> list[str]:
     return [" ".join(argv) for argv in _processes(engine, inspection).values()]
 
 
+@contextlib.contextmanager
+def reuse_files(engine: Engine) -> Iterator[None]:
+    """Let this client read each small file only once during the block. That is the slowest part of inspecting a container."""
+    _read_files[id(engine)] = {}
+    try:
+        yield
+    finally:
+        del _read_files[id(engine)]
+
+
 def read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
     """Return the text of a file in a container, or None if it is missing, too large or not text. Links are followed."""
+    known, key = _read_files.get(id(engine), {}), (container, path, max_bytes)
+    if known.get(key) is None:  # an entry script may write a missing one at any time
+        known[key] = _fetch_small_file(engine, container, path, max_bytes)
+    return known[key]
+
+
+def _fetch_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
     try:
         stream, stat = engine.api.get_archive(container, path)
         if stat.get("linkTarget"):  # the Engine has resolved all links, within the container

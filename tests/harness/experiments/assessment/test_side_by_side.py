@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import signal
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -484,28 +485,31 @@ def test_when_the_load_of_two_copies_leaves_room_for_a_third(periods, fits):
 @pytest.mark.costly
 def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
     def start_twin():
-        record("start", rows=len(list(Path().glob("playing-*"))))
+        record("start", rows=len(list(Path().glob("playing.*"))))
         Path("starting").touch()
         time.sleep(0.2)
         Path("starting").unlink()
 
-    def play():
-        record("row", is_disturbed=Path("starting").exists())
-        Path(f"playing-{os.getpid()}").touch()
+    def play(failure):
+        others = [path.name.partition(".")[2] for path in Path().glob("playing.*")]
+        record("row", failure=failure, others=others, is_disturbed=Path("starting").exists())
+        Path(f"playing.{failure}").touch()
         time.sleep(0.1)
-        Path(f"playing-{os.getpid()}").unlink()
+        Path(f"playing.{failure}").unlink()
 
     monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
-    lanes.start_twin, lanes.during = start_twin, dict.fromkeys(ROWS, play)
-    lanes.outcomes[ROWS[2]] = BROKEN
+    lanes.start_twin, lanes.during = start_twin, {failure: partial(play, failure) for failure in ROWS}
+    lanes.company, lanes.outcomes[ROWS[2]] = 0, BROKEN
     assert main(["run", *COPY, *ALONE]) == 1
     assert {start["rows"] for start in read_journal("start")} == {0}
     assert [row["is_disturbed"] for row in read_journal("row")] == [False] * (len(ROWS) - 1)
+    groups = [{row["failure"], *row["others"]} for row in read_journal("row")]
+    assert [group for group in groups if "power-cut" in group] == [{"power-cut"}]
 
 
 @pytest.mark.parametrize(
     ("cores", "loads", "rows"),
-    [(2, None, 0), (16, None, 3), (2, [0.4] * 10, 2), (2, [0.1] * 20 + [0.9] * 4 + [0.1] * 20, 0), (2, [1.0], 4)],
+    [(2, None, 0), (16, None, 3), (2, [0.4] * 10, 2), (2, [0.1] * 20 + [0.9] * 4 + [0.1] * 20, 0), (2, [1.0], 3)],
 )
 def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, loads, rows):
     monkeypatch.setattr(os, "cpu_count", lambda: cores)
@@ -514,7 +518,7 @@ def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, loads, rows):
         for busy in loads:
             load.add(1.0, busy, 0)
         load.end_start()
-    assert load.allows(rows) and not load.allows(rows + 1)
+    assert load.allows(1, rows) and not load.allows(1, rows + 1)
 
 
 def test_only_the_recent_load_makes_the_machine_crowded():
