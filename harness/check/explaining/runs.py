@@ -27,6 +27,7 @@ from splitbrain.harness.check.remedies.addresses import add_address_fixes, add_s
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
 from splitbrain.harness.check.remedies.forced_stops import add_forced_stop_cure
+from splitbrain.harness.check.remedies.returned_primaries import explain_returned_primary
 from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
 from splitbrain.harness.check.restarts.applied_change import explain_applied_change
@@ -80,6 +81,7 @@ def _add_restart_fixes(evidence: Evidence, results: Results) -> None:
     if results.valid is False:
         plan = _read_own_plan(evidence)
         explain_loss_after_failover(evidence.case, plan.target, results)
+        explain_returned_primary(evidence.case, results)
         add_proxy_start_fixes(evidence.case, plan.failure, results)
 
 
