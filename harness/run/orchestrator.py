@@ -51,7 +51,7 @@ from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import check_traced_start
-from splitbrain.harness.run.preflight.chores import record_chores
+from splitbrain.harness.run.preflight.chores import CHORES_LIMIT_S, record_chores
 from splitbrain.harness.run.preflight.entry_check import open_entry_routes
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.run.preflight.proxy_probe import ProxyProbe
@@ -274,7 +274,7 @@ class _Orchestrator:
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
         if self.plan.admission.has_chores:
             working = record_chores(self.target, self.access(serving[0]).site, self.events)
-            await self._run_with_deadline(UP_LIMIT_S, working, "the background work did not end")
+            await self._run_with_deadline(UP_LIMIT_S + CHORES_LIMIT_S * len(serving), working, "the background work did not end")
         if self.tries_tracing:
             check_traced_start(self.folder / "logs", self.events.log)
             self.events.emit(Traced())

@@ -38,4 +38,5 @@ async def record_chores(target: Target, site: Site, events: EventLog) -> None:
         for outcome in outcomes:
             events.emit(ChoreTried(node.name, began, outcome))
 
-    await asyncio.gather(*(record(node) for node in site.nodes if target.serves(node)))
+    for node in filter(target.serves, site.nodes):  # in turn, since servers that share a volume may use the same temporary file
+        await record(node)
