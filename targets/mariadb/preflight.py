@@ -290,7 +290,10 @@ async def _read_state(connection: MariadbConnection, database: str) -> ServerSta
 def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
     """Return an error with a hint if the server refused the login or a setting; None for any other error."""
     text = str(error).removeprefix("not sent: ")
-    if text.startswith(("1045", "1698", "1130")):  # access denied, or this host may not connect
+    if text.startswith("1130"):  # it is sent before any user or password
+        message = f"has no account for connections from this machine: {text[5:]}"
+        hint = "create an account for the host '%', and add -o user=NAME -o password=env:MYSQL_PWD"
+    elif text.startswith(("1045", "1698")):  # access denied
         message = f"{'rejects the login' if options['password'] else 'requires a password, and none was found'}: {text[5:]}"
         hint = "export MYSQL_PWD=…; add -o user=NAME -o password=env:MYSQL_PWD"
         if options.get("cert"):  # REQUIRE X509, SUBJECT and ISSUER have no error of their own
