@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.decisions.overload import WINDOW_S
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.core.util.machine_load import CpuMeter
+from splitbrain.harness.core.util.deadlines import NORMAL_LOAD
+from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.experiments.search.capacity import MEMORY_MARGIN, MIN_RUN_BYTES, TARGET_BUSY
@@ -118,32 +119,39 @@ class SharedLoad:
 class StartLoad:
     """Tells what fits beside the start of a project's containers. That is the heaviest load, and a row that it disturbs is played twice.
 
-    Such a *start* is that of a copy, or a row that restarts all of one. Here, `rows` are only the other rows.
+    Such a *start* is that of a copy, or a row that restarts all of one. Here, `rows` are only the other rows. A start is short and uses
+    all the CPU that it can get, so it is measured by its share of the load that counts as an overload.
     """
 
     def __init__(self, row_busy: float) -> None:
         self._row_busy = row_busy
-        self._start_busy = min(1.0, START_CORES / (os.cpu_count() or 1))
-        self._window: deque[tuple[float, float]] = deque()  # the seconds and the load of each sample
-        self._peaks: list[float] = []
+        self._start_share = min(1.0, START_CORES / (os.cpu_count() or 1))
+        self._samples: list[tuple[float, float]] = []  # the seconds and the share of each
 
     def allows(self, starts: int, rows: int) -> bool:
         """Return whether these may run at once. How many rows may do so without a start is for `Room` to say."""
         if not starts or starts + rows == 1 or not self._row_busy:
             return True
-        return starts * max(self._start_busy, self._row_busy) + rows * self._row_busy <= TARGET_BUSY
+        return starts * max(self._start_share, self._row_busy) + rows * self._row_busy <= 1
 
-    def add(self, seconds: float, busy: float, rows: int) -> None:
-        """Note the load while a copy starts, beside which this many rows were played."""
-        self._window.append((seconds, busy - rows * self._row_busy))
-        if (window_s := sum(sample_s for sample_s, _ in self._window)) >= WINDOW_S:
-            self._peaks.append(sum(sample_s * load for sample_s, load in self._window) / window_s)
-            self._window.popleft()
+    def add(self, seconds: float, load: CpuLoad) -> None:
+        """Note the load while a copy starts and no row is played."""
+        self._samples.append((seconds, max(load.runnable / NORMAL_LOAD, load.of_quota)))
 
     def end_start(self) -> None:
-        """From now on, expect the highest load that a start has had for long enough to count as an overload."""
-        self._window.clear()
-        self._start_busy = max(self._peaks, default=0.0)
+        """If this start was measured, expect its load from now on: the highest that has lasted long enough to be an overload."""
+        if self._samples:
+            self._start_share = max(_measure_window(self._samples[first:]) for first in range(len(self._samples)))
+        self._samples.clear()
+
+
+def _measure_window(samples: Sequence[tuple[float, float]]) -> float:
+    """Return the mean of the first WINDOW_S. The machine counts as idle after the last sample."""
+    total, left_s = 0.0, WINDOW_S
+    for seconds, share in samples:
+        total += min(seconds, left_s) * share
+        left_s = max(0.0, left_s - seconds)
+    return total / WINDOW_S
 
 
 def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequence[int]) -> int:

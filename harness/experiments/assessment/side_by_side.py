@@ -183,10 +183,10 @@ class SideBySide:
             return False
         busy = max(load.busy, load.of_quota)
         seconds, playing, is_starting = self._measured_at - since, len(self._list_playing()), self._is_copy_starting()
-        if is_starting:
-            self._start_load.add(seconds, busy, playing)
         if playing:
             self._load.add(seconds, busy, playing + is_starting)
+        elif is_starting:
+            self._start_load.add(seconds, load)
         return busy <= TARGET_BUSY
 
     def _revise_copies(self) -> None:
