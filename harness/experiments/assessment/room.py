@@ -108,6 +108,10 @@ class SharedLoad:
         busy_per_copy = max(self._busy_s / self._copy_s, self._sum_recent_busy_s() / recent_copy_s)
         return copies * busy_per_copy <= TARGET_BUSY
 
+    def has_headroom(self, row_busy: float) -> bool:
+        """Return whether the latest load leaves room for a further row, which takes this share of the CPU."""
+        return _measure_window([(sample.seconds, sample.busy) for sample in reversed(self._recent)]) + row_busy <= TARGET_BUSY
+
     def is_crowded(self) -> bool:
         """Return whether the recent load has been too high."""
         return self._sum_recent_busy_s() > TARGET_BUSY * sum(sample.seconds for sample in self._recent)

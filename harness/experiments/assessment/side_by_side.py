@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
+from splitbrain.harness.core.decisions.overload import WINDOW_S
 from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
@@ -84,7 +85,7 @@ class SideBySide:
         self._may_start = True
         self._interruptions = 0
         self._meter, self._measured_at, self._load = CpuMeter(), time.monotonic(), SharedLoad()
-        self._start_load = StartLoad(room.row_busy)
+        self._start_load, self._row_began_at = StartLoad(room.row_busy), 0.0
 
     def play(self) -> None:
         """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
@@ -164,14 +165,22 @@ class SideBySide:
             state.is_leaving = True
             state.lane.send(None)
             return
-        if not (rows := [row for row in rows if self._has_room_for(restarts_project(row))]):
+        rows = [row for row in rows if self._has_room_for(restarts_project(row))]
+        if not rows or self._is_too_early_for_row():
             return
+        self._row_began_at = time.monotonic()
         is_copy_starting = self._is_lane_wanted() or self._is_copy_starting()
         state.row = state.last_row = choose_row_of_lane(rows, state.last_row, is_copy_starting)
         state.folder, state.had_company = "", False
         self._taken.add((state.row.service, state.row.failure))
         self._logbook.begin_row(state.row)
         state.lane.send(Attempt.begin(state.row, self._logbook.warned))
+
+    def _is_too_early_for_row(self) -> bool:
+        """Rows that begin together have their peaks together. So the next one waits until the load of the last has shown."""
+        if not self._room.row_busy or not self._list_playing():
+            return False
+        return time.monotonic() - self._row_began_at < WINDOW_S or not self._load.has_headroom(self._room.row_busy)
 
     def _check_calm(self) -> bool:
         """Return whether the CPU has had room for a start since the last call. Whoever gives --jobs has decided that."""

@@ -521,6 +521,16 @@ def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, runnable, rows):
     assert load.allows(1, rows) and not load.allows(1, rows + 1)
 
 
+@pytest.mark.parametrize(("since_s", "busy", "begins"), [(1, 0.1, False), (5, 0.5, True), (5, 0.7, False)])
+def test_a_row_begins_beside_another_once_its_load_has_shown_and_leaves_room(monkeypatch, since_s, busy, begins):
+    period = side_by_side.SideBySide(None, None, room.Room(3, row_busy=0.25), None)
+    monkeypatch.setattr(period, "_list_playing", lambda: [Part("db", "primary-kill", "")])
+    period._row_began_at = time.monotonic() - since_s
+    for share in [0.0] * 6 + [busy] * 4:
+        period._load.add(1.0, share, 1)
+    assert period._is_too_early_for_row() != begins
+
+
 def test_only_the_recent_load_makes_the_machine_crowded():
     load = room.SharedLoad()
     for busy, is_crowded in ((0.1, False), (0.9, True), (0.8, False)):
