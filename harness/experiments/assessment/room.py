@@ -12,8 +12,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.decisions.overload import WINDOW_S
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.core.util.deadlines import NORMAL_LOAD
-from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
+from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.experiments.search.capacity import MEMORY_MARGIN, MIN_RUN_BYTES, TARGET_BUSY
@@ -24,6 +23,7 @@ MAX_COPIES = 4  # they start one after the other, so a further one would come to
 MIN_MEASURED_S = 3.0
 RECENT_S = 10.0
 START_CORES = 2  # which the start of a copy is assumed to keep busy, until one has been measured
+START_WINDOW_S = 2 * WINDOW_S  # a small project's start is over before it could add up to an overload with another
 ONE_AT_A_TIME = "--jobs 1 plays one at a time"
 
 
@@ -110,7 +110,7 @@ class SharedLoad:
 
     def has_headroom(self, row_busy: float) -> bool:
         """Return whether the latest load leaves room for a further row, which takes this share of the CPU."""
-        return _measure_window([(sample.seconds, sample.busy) for sample in reversed(self._recent)]) + row_busy <= TARGET_BUSY
+        return _measure_mean([(sample.seconds, sample.busy) for sample in reversed(self._recent)], WINDOW_S) + row_busy <= TARGET_BUSY
 
     def is_crowded(self) -> bool:
         """Return whether the recent load has been too high."""
@@ -123,39 +123,38 @@ class SharedLoad:
 class StartLoad:
     """Tells what fits beside the start of a project's containers. That is the heaviest load, and a row that it disturbs is played twice.
 
-    Such a *start* is that of a copy, or a row that restarts all of one. Here, `rows` are only the other rows. A start is short and uses
-    all the CPU that it can get, so it is measured by its share of the load that counts as an overload.
+    Such a *start* is that of a copy, or a row that restarts all of one. Here, `rows` are only the other rows.
     """
 
     def __init__(self, row_busy: float) -> None:
         self._row_busy = row_busy
-        self._start_share = min(1.0, START_CORES / (os.cpu_count() or 1))
-        self._samples: list[tuple[float, float]] = []  # the seconds and the share of each
+        self._start_busy = min(1.0, START_CORES / (os.cpu_count() or 1))
+        self._samples: list[tuple[float, float]] = []  # the seconds and the load of each
 
     def allows(self, starts: int, rows: int) -> bool:
         """Return whether these may run at once. How many rows may do so without a start is for `Room` to say."""
         if not starts or starts + rows == 1 or not self._row_busy:
             return True
-        return starts * max(self._start_share, self._row_busy) + rows * self._row_busy <= 1
+        return starts * max(self._start_busy, self._row_busy) + rows * self._row_busy <= TARGET_BUSY
 
-    def add(self, seconds: float, load: CpuLoad) -> None:
+    def add(self, seconds: float, busy: float) -> None:
         """Note the load while a copy starts and no row is played."""
-        self._samples.append((seconds, max(load.runnable / NORMAL_LOAD, load.of_quota)))
+        self._samples.append((seconds, busy))
 
     def end_start(self) -> None:
-        """If this start was measured, expect its load from now on: the highest that has lasted long enough to be an overload."""
+        """If this start was measured, expect the load of its busiest period from now on."""
         if self._samples:
-            self._start_share = max(_measure_window(self._samples[first:]) for first in range(len(self._samples)))
+            self._start_busy = max(_measure_mean(self._samples[first:], START_WINDOW_S) for first in range(len(self._samples)))
         self._samples.clear()
 
 
-def _measure_window(samples: Sequence[tuple[float, float]]) -> float:
-    """Return the mean of the first WINDOW_S. The machine counts as idle after the last sample."""
-    total, left_s = 0.0, WINDOW_S
+def _measure_mean(samples: Sequence[tuple[float, float]], window_s: float) -> float:
+    """Return the mean of the first seconds. The machine counts as idle after the last sample."""
+    total, left_s = 0.0, window_s
     for seconds, share in samples:
         total += min(seconds, left_s) * share
         left_s = max(0.0, left_s - seconds)
-    return total / WINDOW_S
+    return total / window_s
 
 
 def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequence[int]) -> int:

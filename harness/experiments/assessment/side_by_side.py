@@ -18,7 +18,6 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
-from splitbrain.harness.core.decisions.overload import WINDOW_S
 from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
@@ -45,6 +44,7 @@ from splitbrain.harness.experiments.search.capacity import TARGET_BUSY
 from splitbrain.harness.store.assessment import Part
 
 TICK_S = 0.5
+ROW_GAP_S = 3.0  # by then a row has attached, and its load runs
 BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
 
@@ -180,7 +180,7 @@ class SideBySide:
         """Rows that begin together have their peaks together. So the next one waits until the load of the last has shown."""
         if not self._room.row_busy or not self._list_playing():
             return False
-        return time.monotonic() - self._row_began_at < WINDOW_S or not self._load.has_headroom(self._room.row_busy)
+        return time.monotonic() - self._row_began_at < ROW_GAP_S or not self._load.has_headroom(self._room.row_busy)
 
     def _check_calm(self) -> bool:
         """Return whether the CPU has had room for a start since the last call. Whoever gives --jobs has decided that."""
@@ -195,7 +195,7 @@ class SideBySide:
         if playing:
             self._load.add(seconds, busy, playing + is_starting)
         elif is_starting:
-            self._start_load.add(seconds, load)
+            self._start_load.add(seconds, busy)
         return busy <= TARGET_BUSY
 
     def _revise_copies(self) -> None:

@@ -18,7 +18,6 @@ from splitbrain.harness.clusters.docker.copies.isolation.user_commands import ex
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.records.addressing import Addressing
-from splitbrain.harness.core.util.machine_load import CpuLoad
 from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason
 from splitbrain.harness.experiments import copy_series, single_run
@@ -509,14 +508,14 @@ def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("cores", "runnable", "rows"),
-    [(2, [], 0), (16, [], 4), (2, [0.9] * 10, 2), (2, [0.2] * 20 + [2.0] * 4 + [0.2] * 20, 0), (2, [2.0], 3)],
+    ("cores", "loads", "rows"),
+    [(2, [], 0), (16, [], 3), (2, [0.4] * 10, 2), (2, [0.1] * 20 + [0.9] * 8 + [0.1] * 20, 0), (2, [0.8] * 4, 2)],
 )
-def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, runnable, rows):
+def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, loads, rows):
     monkeypatch.setattr(os, "cpu_count", lambda: cores)
     load = room.StartLoad(row_busy=0.2)
-    for threads in runnable:
-        load.add(1.0, CpuLoad(1.0, 0.0, threads))
+    for busy in loads:
+        load.add(1.0, busy)
     load.end_start()
     assert load.allows(1, rows) and not load.allows(1, rows + 1)
 
