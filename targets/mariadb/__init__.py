@@ -30,18 +30,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.verdicts.fixes import Risk
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
 from splitbrain.targets.joint_search import search_jointly
-from splitbrain.targets.mariadb import (
-    detect,
-    filters,
-    fixes,
-    full_disk,
-    original_settings,
-    preflight,
-    standing_risks,
-    start,
-    tables,
-    topology,
-)
+from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, standing_risks, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -143,14 +132,13 @@ class Mariadb(SqlDatabase):
 
     async def survey(self, site: Site) -> Survey:
         """Inspect the servers, for the database that the run will use."""
-        with contextlib.suppress(*REQUEST_ERRORS):  # the inspection explains that
-            await self._choose_database(site)
+        await self._choose_database(site)
         return await super().survey(site)
 
     async def _choose_database(self, site: Site) -> None:
         """On a copy, use the application's database if only that is replicated."""
         if self.run_facts.is_on_copy and not self.opt["database"]:
-            self.opt = {**self.opt, "database": await filters.choose_database(site, self.opt)}
+            self.opt = {**self.opt, "database": await preflight.choose_database(site, self.opt)}
 
     async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks of a binary log that nothing purges, and of the container's memory limit."""

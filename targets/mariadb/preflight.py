@@ -25,10 +25,9 @@ from splitbrain.targets.mariadb import layout
 from splitbrain.targets.mariadb.client import configure_session
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE, OPERATOR_MARKS
-from splitbrain.targets.mariadb.filters import Filters, list_deprived, read_filters
+from splitbrain.targets.mariadb.filters import Filters, is_logged, list_deprived, read_filters
 from splitbrain.targets.mariadb.group import Member, read_member
 from splitbrain.targets.mariadb.reach import UNSEEN_FILTERS, Inspection
-from splitbrain.targets.mariadb.tables import SYSTEM_DATABASES, list_databases
 from splitbrain.targets.mariadb.topology import connect, is_applying, is_running, read_galera_status, read_replica_status
 from splitbrain.targets.mariadb.variables import is_on, normalize, read_session_variables, read_variables
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
@@ -38,6 +37,7 @@ from splitbrain.targets.sql.reach import Reach
 from splitbrain.targets.sql.tls import explain_tls_error
 
 QUERY_TIMEOUT_S, FACTS_TIMEOUT_S = 3.0, 10.0
+SYSTEM_DATABASES = ("mysql", "sys", "information_schema", "performance_schema")
 STATE_SQL = """select @@version, @@global.read_only, @@global.innodb_flush_log_at_trx_commit, @@global.log_bin, @@global.sync_binlog,
 @@global.innodb_doublewrite"""
 USER_TABLES_SQL = f"""from information_schema.tables where table_type = 'BASE TABLE'
@@ -206,6 +206,20 @@ async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
     return facts
 
 
+async def choose_database(site: Site, options: Mapping[str, Any]) -> str:
+    """Return the existing database whose writes reach most servers, or "" if those to a run's own database reach as many."""
+    nodes = serving_nodes(site)
+    server_states = await asyncio.gather(*(_inspect_server(node, site, options, FACTS_TIMEOUT_S) for node in nodes))
+    states = {node.name: server for node, server in zip(nodes, server_states, strict=True)}
+
+    def count_gaps(database: str) -> int:
+        silent_members = [server for server in server_states if server.member and not is_logged(server.filters, database)]
+        return len(_list_deprived(states, database)) + len(silent_members)
+
+    usable = {database for server in server_states if not server.follows for database in server.usable}
+    return min(["", *sorted(usable)], key=count_gaps)
+
+
 async def check_login(access: Access, port: str) -> None:
     """Raise AccessError if the server refuses this login, or if the user cannot create the run's tables there."""
     server = await _inspect_server(access.node, access.site, access.options)
@@ -257,7 +271,7 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any], ti
 async def _read_state(connection: MariadbConnection, database: str) -> ServerState:
     galera_status, row = await read_galera_status(connection), (await connection.ask(STATE_SQL))[0]
     grants = [text for (text,) in await connection.ask("show grants")]
-    names = await list_databases(connection)
+    names = [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
     settings = await read_variables(connection, "innodb_snapshot_isolation")
     settings |= await read_session_variables(connection, "innodb_snapshot_isolation", "binlog_format", "partial_revokes", *READ_ONLY_NAMES)
     has_patterns, is_read_only = not is_on(settings.get("partial_revokes")), any(is_on(settings.get(name)) for name in READ_ONLY_NAMES)
@@ -419,9 +433,14 @@ def _note_retries(survey: Survey, servers: Sequence[ServerState]) -> Survey:
     return survey._replace(retry_s=retry_s, is_retrying=True, way_out=format_retry_hint(retry_s, "the cause of that error"))
 
 
+def _list_deprived(states: Mapping[str, ServerState], database: str) -> list[str]:
+    replicas = {name: server.filters for name, server in states.items() if server.follows}
+    return list_deprived([server.filters for server in states.values() if not server.follows], replicas, database)
+
+
 def _note_deprived_replicas(survey: Survey, nodes: Sequence[Node], states: Mapping[str, ServerState], database: str) -> Survey:
     """Add the replicas that get none of the run's writes, so that no row counts them as tested."""
-    deprived = list_deprived({name: server.filters for name, server in states.items()}, database)
+    deprived = _list_deprived(states, database)
     if not deprived:
         return survey
     names = display_names([node for node in nodes if node.name in deprived])

@@ -25,6 +25,7 @@ OWN_SESSIONS_SQL = "select count(*) from information_schema.processlist where us
 HOURLY_LIMIT = re.compile(r"\b(MAX_(?:QUERIES|UPDATES|CONNECTIONS)_PER_HOUR) ([1-9]\d*)")
 AMPLE_PER_HOUR = {"MAX_CONNECTIONS_PER_HOUR": 10_000, "MAX_UPDATES_PER_HOUR": 1_000_000, "MAX_QUERIES_PER_HOUR": 1_000_000}
 REPLICA_COMMANDS = ("com_change_master", "com_change_replication_source", "com_start_slave", "com_slave_start", "com_replica_start")
+FILTER = re.compile(r"Replicate_(Do|Ignore|Wild|Rewrite)_(DB|Table|Do_Table|Ignore_Table)")
 DATABASE_HINT = "name an existing database for the run's tables, in the URL or with -o database=NAME"
 UNSEEN_FILTERS = (
     "a replica whose filters could not be read may be connected, and replicate-wild-do-table (such as %.t%) would stop it at the run's "
@@ -59,7 +60,9 @@ class Inspection:
                 self._reach.reaches.append(f"the run counts towards this user's {name} of {limit}")
 
     def check_filters(self, source: Mapping[str, Any]) -> None:
-        """Note a filter in a replica's status with which the run would stop that replica."""
+        """Note the filters in a replica's status. Its own replicas, or those of another source, may get less than they show."""
+        if filters := [f"{name}={value}" for name, value in source.items() if value and FILTER.fullmatch(name)]:
+            self._reach.warnings.append(f"{self._name} filters what it replicates ({'; '.join(filters)}), and may not get the run's tables")
 
         def passes(table: str) -> bool:
             return matches(source, "Replicate_Wild_Do_Table", f"{schema_name('000000')}.{table}")

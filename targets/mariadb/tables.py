@@ -31,7 +31,6 @@ TABLES = {
 }
 LIST_TABLES_SQL = "select table_name from information_schema.tables where table_schema = %s"
 LOCK_TIMEOUT_S = 10
-SYSTEM_DATABASES = ("mysql", "sys", "information_schema", "performance_schema")
 
 
 def locate(run_name: str, database: str) -> tuple[str, str]:
@@ -98,11 +97,6 @@ async def drop_tables(connection: Connection, run_name: str, database: str = "")
     for statement in list_drops(run_name, database, names):
         await connection.ask(statement)
     return len(non_empty)
-
-
-async def list_databases(connection: Connection) -> list[str]:
-    """Return the databases that this user can see, except the server's own."""
-    return [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
 
 
 async def find_runs(connection: Connection, database: str = "") -> list[str]:

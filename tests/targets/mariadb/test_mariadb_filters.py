@@ -17,9 +17,11 @@ from splitbrain.targets.mariadb.filters import list_deprived
         ({}, {"Replicate_Do_Table": "shop.orders"}, False, False),
         ({}, {"Replicate_Wild_Do_Table": "sho_.%"}, False, True),
         ({}, {"Replicate_Wild_Ignore_Table": "shop.%"}, True, False),
+        ({}, {"Replicate_Rewrite_DB": "logs->old,shop->copy"}, True, False),
+        ({}, {"Replicate_Rewrite_DB": "(logs,old),(shop,copy)"}, True, False),
+        ({}, {"Replicate_Rewrite_DB": "(logs,shop),(myshop,copy)"}, True, True),
     ],
 )
 def test_filters_decide_who_gets_the_writes(primary, replica, gets_own, gets_shop):
-    servers = {"n1": primary, "n2": {"Master_Host": "n1", **replica}}
-    assert list_deprived(servers, "") == ([] if gets_own else ["n2"])
-    assert list_deprived(servers, "shop") == ([] if gets_shop else ["n2"])
+    assert list_deprived([primary], {"n2": replica}, "") == ([] if gets_own else ["n2"])
+    assert list_deprived([primary], {"n2": replica}, "shop") == ([] if gets_shop else ["n2"])

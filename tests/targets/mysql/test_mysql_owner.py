@@ -197,7 +197,7 @@ def test_a_replica_that_filters_the_runs_database_counts_as_untested(shops):
     urls = [server.admin_url for server in shops]
     found = survey(*urls)
     assert (found.replicas, found.without_replica) == (2, ("n2",))
-    assert survey(*urls, database="shop").without_replica == ()
+    assert survey(*urls, database="shop").without_replica == ("n3",)
 
 
 @pytest.mark.parametrize("product", PRODUCTS)

@@ -8,7 +8,6 @@ the one-shot services, and a longer `start_period` would change the containers u
 from __future__ import annotations
 
 import json
-import re
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -22,7 +21,7 @@ from splitbrain.harness.clusters.docker.engine.labels import ONEOFF, PROJECT, SE
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy
 
-GAVE_UP = re.compile(r"is unhealthy|dependency failed to start: container \S+ exited")  # in the words of each version of Compose
+GAVE_UP = "is unhealthy"  # in the words of each version of Compose
 POLL_INTERVAL_S = 0.5
 States = Mapping[str, Sequence[Mapping[str, Any]]]  # service -> the `State` of each of its containers that has been started
 
@@ -31,7 +30,7 @@ def start_services(engine: Engine, compose: Compose, copy: Copy, say: Say, stop:
     """Start all services, and return the result of Compose's last command. There is no time limit: the caller sets `stop`."""
     up = [f"--file={copy.file}", "up", "--detach", *options]  # without --file, Compose would read the current folder's .env
     completed = compose.run(up, copy.environment, stop)
-    if not completed.code or not GAVE_UP.search(completed.stderr):
+    if not completed.code or GAVE_UP not in completed.stderr:
         return completed
     say("Compose gave up on a health check; waiting longer, since a first start can be slow")
     services = json.loads(Path(copy.file).read_bytes())["services"]
@@ -41,7 +40,7 @@ def start_services(engine: Engine, compose: Compose, copy: Copy, say: Say, stop:
             return Completed(0, "", "")
         if startable := list_startable(services, states):
             completed = compose.run([*up, "--no-deps", *startable], copy.environment, stop)
-            if completed.code and not GAVE_UP.search(completed.stderr):
+            if completed.code and GAVE_UP not in completed.stderr:
                 break
     return completed
 
