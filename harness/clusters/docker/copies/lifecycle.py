@@ -125,8 +125,9 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         for note in copy.notes:
             say(f"note: {note}")
         _workers[source].update(settings.workers)
+        followers = list_followers(blueprint.model["services"], copy.data_services)
         readiness = ReadinessWait(
-            engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services, followers=list_followers(copy)
+            engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services, followers=followers
         )
         with _name_gaps_on_failure(blueprint), engine.translate_errors("starting the copy"):
             seed_named_files(engine, compose, copy, settings.stored_settings)
@@ -261,6 +262,7 @@ def _start_copy(
 ) -> list[str]:
     """Start the containers, form the cluster, and wait until all is ready. Return notes for the user."""
     _bring_up(functools.partial(start_services, engine, compose, copy, say), readiness, needs_health=not set_up)
+    readiness.second_starts.end()
     register_copy_secrets(engine, copy)
     if set_up:
         say("running the set-up command")

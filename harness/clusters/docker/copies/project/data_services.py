@@ -52,6 +52,12 @@ def identify_image(service: Model) -> object:
     return service.get("build") or service.get("image")
 
 
+def seem_same_store(one: Model, other: Model) -> bool:
+    """Return whether two services have one image, or keep their data in the same server's folder."""
+    folders = [{mount["target"] for mount in _list_writable_mounts(service)} for service in (one, other)]
+    return identify_image(one) == identify_image(other) or any(map(SERVER_FOLDER.fullmatch, folders[0] & folders[1]))
+
+
 def _list_own_targets(services: Model, name: str) -> list[str]:
     others = [service for other, service in services.items() if other != name]
     shared = {mount["source"] for service in others for mount in _list_writable_mounts(service) if mount.get("source")}

@@ -1,6 +1,6 @@
 """Starts a replica once more if it has exited in a copy's first start, as its owner's second `up` would.
 
-It may have lost a race with its primary or with another replica. A server that depends on no other gets no second start: that would skip
+It may have lost a race with its primary or with another replica. Any other server gets no second start: that would skip
 the rest of its initialization, and so test a system that nobody has.
 """
 
@@ -9,18 +9,23 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.copies.project.data_services import seem_same_store
 from splitbrain.harness.clusters.docker.copies.start.evidence import quote_logs
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.clusters.docker.facts.container_settings import Inspection
-from splitbrain.harness.core.protocols.copies import Copy
 
 PATIENCE_S = 10.0  # for the other containers to become ready first; they may be waiting for this one
 
 
-def list_followers(copy: Copy) -> list[str]:
-    """Return the data services that depend on another."""
-    return [name for name in copy.data_services if set(copy.dependencies.get(name, ())).intersection(copy.data_services)]
+def list_followers(services: Model, data_services: Collection[str]) -> list[str]:
+    """Return the data services that depend on another of the same store."""
+
+    def follows(service: Model) -> bool:
+        return any(other in data_services and seem_same_store(service, services[other]) for other in service.get("depends_on", ()))
+
+    return [name for name in data_services if follows(services[name])]
 
 
 class SecondStarts:
@@ -30,6 +35,10 @@ class SecondStarts:
         self._engine, self._services = engine, services
         self._due_since: dict[str, float] = {}
         self.notes: dict[str, str] = {}
+
+    def end(self) -> None:
+        """Give no more. After the set-up command, a server would come back without what that has done."""
+        self._services = ()
 
     def is_due(self, container: Inspection) -> bool:
         """Return whether this container has failed, and has its second start yet to come."""

@@ -1,6 +1,5 @@
 """When a copy counts as ready, with an imitated Engine and clock. A service is a function from the time to its state."""
 
-from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -286,7 +285,13 @@ def test_a_replica_gets_no_third_start(world):
         start_with_failing_replica(world, lambda now: SERVING, State("exited", 2))
 
 
-def test_only_a_server_that_depends_on_another_gets_a_second_start():
-    dependencies = {"primary": ("volume-owner",), "replica": ("primary",), "cache": (), "app": ("primary",)}
-    copy = SimpleNamespace(data_services=("primary", "replica", "cache"), dependencies=dependencies)
-    assert second_starts.list_followers(copy) == ["replica"]
+def test_only_a_server_that_depends_on_another_of_its_store_gets_a_second_start():
+    data = [{"type": "volume", "target": "/var/lib/postgresql/data"}]
+    services = {
+        "cache": {"image": "redis"},
+        "primary": {"image": "postgres", "volumes": data, "depends_on": ["cache"]},
+        "replica": {"image": "postgres", "depends_on": ["primary"]},
+        "built": {"build": "standby", "volumes": data, "depends_on": ["primary"]},
+        "job": {"image": "postgres", "depends_on": ["primary"]},
+    }
+    assert second_starts.list_followers(services, ["cache", "primary", "replica", "built"]) == ["replica", "built"]
