@@ -30,6 +30,8 @@ def explain_returned_primary(case: Case, results: Results) -> None:
         returned, successors = failed.intersection(overlap.nodes), set(overlap.nodes) - timeline.polls.usual
         if overlap.to_s is None or not returned or not successors:
             continue
+        if returned & timeline.polls.seen[-1].primaries:  # its successor was demoted instead
+            continue
         if sum(ended < write.call.time < overlap.to_s * 1e9 for write in lost) > MIN_SHARE * len(lost):
             says = (
                 f"{min(returned)} came back as a primary although {min(successors)} had replaced it, "

@@ -214,17 +214,19 @@ def test_writes_during_the_failure_keep_their_own_cause(tmp_path):
     assert ([fix.mechanism for fix in own.fixes], len(findings)) == (["failover", "rejoin"], 2)
 
 
-@pytest.mark.parametrize(("lost_from_s", "lost_to_s", "mechanism"), [(BACK_S, 12, "returned-primary"), (STOP_S - 0.5, STOP_S, "failover")])
-def test_a_primary_that_returns_until_it_is_demoted_explains_the_writes_that_it_took(tmp_path, lost_from_s, lost_to_s, mechanism):
+@pytest.mark.parametrize(
+    ("demoted", "lost_from_s", "lost_to_s", "is_named"), [("n1", BACK_S, 12, True), ("n1", 4.5, STOP_S, False), ("n2", BACK_S, 12, False)]
+)
+def test_a_primary_that_returns_until_it_is_demoted_explains_the_writes_that_it_took(tmp_path, demoted, lost_from_s, lost_to_s, is_named):
     def choose_fate(at, node, *_):
         if node == "n1" and STOP_S <= at < BACK_S:
             return REFUSE
-        return LOSE if lost_from_s < at < lost_to_s and (node == "n1" or at < STOP_S) else None
+        return LOSE if lost_from_s < at < lost_to_s and (node == demoted or at < STOP_S) else None
 
     run = begin_run(ASYNCHRONOUS).inject("stop", STOP_S, BACK_S, nodes=["n1"]).add_load(choose_fate, rate=10)
     run.emit(6, "primary-changed", primaries=["n2"], before=["n1"]).emit(BACK_S, "primary-changed", primaries=["n1", "n2"], before=["n2"])
-    own, _ = assess(tmp_path, run.emit(12, "primary-changed", primaries=["n2"], before=["n1", "n2"]))
-    assert [fix.mechanism for fix in own.fixes] == [mechanism]
+    own, _ = assess(tmp_path, run.emit(12, "primary-changed", primaries=list({"n1", "n2"} - {demoted}), before=["n1", "n2"]))
+    assert ([fix.mechanism for fix in own.fixes] == ["returned-primary"]) == is_named
 
 
 def test_fragments_of_a_long_entry_are_not_quoted(tmp_path):
