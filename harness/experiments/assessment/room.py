@@ -130,6 +130,7 @@ class StartLoad:
         self._row_busy = row_busy
         self._start_busy = min(1.0, START_CORES / (os.cpu_count() or 1))
         self._samples: list[tuple[float, float]] = []  # the seconds and the load of each
+        self._is_alone = True
 
     def allows(self, starts: int, rows: int) -> bool:
         """Return whether these may run at once. How many rows may do so without a start is for `Room` to say."""
@@ -137,15 +138,16 @@ class StartLoad:
             return True
         return starts * max(self._start_busy, self._row_busy) + rows * self._row_busy <= TARGET_BUSY
 
-    def add(self, seconds: float, busy: float) -> None:
-        """Note the load while a copy starts and no row is played."""
+    def add(self, seconds: float, busy: float, is_alone: bool = True) -> None:
+        """Note the load while a copy starts, and whether no row is played meanwhile."""
+        self._is_alone &= is_alone
         self._samples.append((seconds, busy))
 
     def end_start(self) -> None:
-        """If this start was measured, expect the load of its busiest period from now on."""
-        if self._samples:
+        """If this start was alone throughout, expect the load of its busiest period from now on."""
+        if self._samples and self._is_alone:
             self._start_busy = max(_measure_mean(self._samples[first:], START_WINDOW_S) for first in range(len(self._samples)))
-        self._samples.clear()
+        self._samples, self._is_alone = [], True
 
 
 def _measure_mean(samples: Sequence[tuple[float, float]], window_s: float) -> float:

@@ -57,7 +57,7 @@ class LaneState:
     row          the one that it plays, as it was before that
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
-    had_company  another row was played, or a copy started, during that row
+    had_company  another lane has existed during that row
     unfit        why its copy suits only the rows that start from a failover
     """
 
@@ -153,7 +153,7 @@ class SideBySide:
                 state.is_leaving = True
                 state.lane.interrupt()
         for state in self._states:
-            state.had_company |= len(self._list_playing()) > 1 or self._is_copy_starting()
+            state.had_company |= len(self._states) > 1
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
@@ -194,8 +194,8 @@ class SideBySide:
         seconds, playing, is_starting = self._measured_at - since, len(self._list_playing()), self._is_copy_starting()
         if playing:
             self._load.add(seconds, busy, playing + is_starting)
-        elif is_starting:
-            self._start_load.add(seconds, busy)
+        if is_starting:
+            self._start_load.add(seconds, busy, is_alone=not playing)
         return busy <= TARGET_BUSY
 
     def _revise_copies(self) -> None:
