@@ -57,7 +57,7 @@ class LaneState:
     row          the one that it plays, as it was before that
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
-    had_company  another lane has existed during that row
+    had_company  another lane was at work during that row
     unfit        why its copy suits only the rows that start from a failover
     """
 
@@ -71,6 +71,11 @@ class LaneState:
     folder: str = ""
     had_company: bool = False
     unfit: Unfit | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it neither plays a row, nor starts or removes its copy."""
+        return self.is_ready and self.row is None and not self.is_leaving
 
 
 class SideBySide:
@@ -153,7 +158,7 @@ class SideBySide:
                 state.is_leaving = True
                 state.lane.interrupt()
         for state in self._states:
-            state.had_company |= len(self._states) > 1
+            state.had_company |= any(other is not state and not other.is_idle for other in self._states)
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
@@ -210,8 +215,7 @@ class SideBySide:
         staying = self._list_staying()
         if self._interruptions or not self._may_start or not all(state.is_ready for state in staying):
             return False
-        idle = [state for state in staying if state.row is None]
-        return len(staying) < self._copies and len(self._list_open_rows()) > len(idle)
+        return len(staying) < self._copies and len(self._list_open_rows()) > sum(state.is_idle for state in staying)
 
     def _start_lane(self, is_borrowed: bool) -> None:
         work = partial(work_on_borrowed_copy, self._brief, self.unfit) if is_borrowed else partial(work_on_own_copy, self._brief)

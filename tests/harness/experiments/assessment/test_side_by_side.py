@@ -483,6 +483,15 @@ def test_when_the_load_of_two_copies_leaves_room_for_a_third(periods, fits):
 
 
 @pytest.mark.costly
+def test_a_row_that_overloads_the_machine_beside_an_idle_copy_is_not_played_again(lanes, monkeypatch):
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
+    lanes.applicable.add("reboot")  # the other copy is kept for it
+    lanes.company, lanes.events = 0, {"power-cut": [OVERLOAD]}
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert [(run["is_in_lane"], run["copies"]) for run in list_runs("power-cut")] == [(True, 2)]
+
+
+@pytest.mark.costly
 def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
     def start_twin():
         record("start", rows=len(list(Path().glob("playing.*"))))
