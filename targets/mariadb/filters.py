@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.sql.client import schema_name
@@ -24,8 +24,8 @@ async def read_filters(connection: MariadbConnection) -> Filters:
     """Return the filters of a server's own binary log, and of what it replicates, as far as this user may see them."""
     try:
         own_log = await topology.read_binlog_status(connection)
-    except Definite as error:
-        if not str(error).startswith(topology.ER_ACCESS_DENIED):
+    except (Definite, Indefinite):  # the user lacks the privilege, or a proxy does not know the statement
+        if connection.broken:
             raise
         own_log = {}
     return {**own_log, **(await topology.read_replica_status(connection) or {})}
