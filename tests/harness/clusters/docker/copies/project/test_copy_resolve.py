@@ -125,8 +125,9 @@ def test_a_dollar_in_a_key_stays_single(compose, tmp_path):
 )
 def test_compose_reads_a_rare_setting_back_from_the_copy(key, value, tmp_path, monkeypatch):
     use_compose("current", monkeypatch)
-    model = resolve(Compose(), write_compose(tmp_path, {"db": {"image": "x", key: value}}))
-    again = write_compose(tmp_path, name="again.json", **isolate_model(model, CopySource(), "abc123").model)
+    file = write_compose(tmp_path, {"db": {"image": "x", key: value}})
+    model = resolve(Compose(), file)
+    again = write_compose(tmp_path, name="again.json", **isolate_model(model, CopySource((str(file),)), "abc123").model)
     assert resolve(Compose(), again)["services"]["db"][key] == model["services"]["db"][key]
 
 
