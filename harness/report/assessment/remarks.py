@@ -297,7 +297,7 @@ def _describe_gaps(results: Results, is_brief: bool) -> list[str]:
     usual = [*_describe_omitted_episodes(results, is_brief), *_describe_unread(results)]
     is_chosen = any("--nemesis" in part.not_played for part in others)  # then the user may miss a row that they have named
     if is_brief and others and not is_chosen:
-        usual.append(f"{format_count(len(others), 'failure')} that cannot occur here (see --details)")
+        usual.append(f"{format_count(len(others), 'failure')}, as not applicable (--details says why)")
     else:
         usual += _describe_omissions(results, others)
     return [*_describe_untested(results), *withheld, *describe_unchecked_chores(results), *(["; ".join(usual)] if is_brief else usual)]
