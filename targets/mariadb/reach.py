@@ -12,11 +12,10 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.mariadb.connection import MariadbConnection
-from splitbrain.targets.mariadb.filters import matches
+from splitbrain.targets.mariadb.filters import RUN_DATABASE, matches
 from splitbrain.targets.mariadb.tables import TABLES
 from splitbrain.targets.mariadb.topology import ER_PARSE_ERROR
 from splitbrain.targets.mariadb.variables import is_on, read_session_variables, read_status
-from splitbrain.targets.sql.client import schema_name
 from splitbrain.targets.sql.isolation.adapter import TABLE
 from splitbrain.targets.sql.reach import Reach
 from splitbrain.targets.sql.statements import TABLE_NAMES
@@ -65,7 +64,7 @@ class Inspection:
             self._reach.warnings.append(f"{self._name} filters what it replicates ({'; '.join(filters)}), and may not get the run's tables")
 
         def passes(table: str) -> bool:
-            return matches(source, "Replicate_Wild_Do_Table", f"{schema_name('000000')}.{table}")
+            return matches(source, "Replicate_Wild_Do_Table", f"{RUN_DATABASE}.{table}")
 
         if not self._database and not passes("") and any(map(passes, (*TABLES, *TABLE_NAMES, TABLE))):
             cause = f"replicate-wild-do-table on {self._name} would pass the run's tables but not its database, which stops that replica"
