@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.core.op import INVOKE, SKIPPED_PROCESS, Op
+from splitbrain.harness.core.op import INFO, INVOKE, SKIPPED_PROCESS, Op
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.columns import Columns, LazyOps
@@ -138,12 +138,16 @@ class History:
     def calls(self, *, nemesis: bool = False) -> Iterator[Call]:
         """Pair client ops (or the nemesis's) by process, in order of invocation.
 
+        A nemesis that never invokes, such as Jepsen's, has no calls.
         Raise HistoryError, naming the index, if a completion has no invocation or a process has two pending ops.
         """
+        ops = self.of_nemesis() if nemesis else self.ops
+        if nemesis and all(op.type == INFO for op in ops):
+            return iter(())
         pending: dict[int | str, int] = {}  # process -> the place of its pending op in `invoked`
         invoked: list[Op] = []
         completed: list[Op | None] = []
-        for op in self.of_nemesis() if nemesis else self.ops:
+        for op in ops:
             process = op.process
             if isinstance(process, int) is nemesis:  # op.is_client, inlined for speed
                 continue

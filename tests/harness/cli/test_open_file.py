@@ -45,6 +45,14 @@ def test_history_file_gets_the_page_in_a_temporary_file(name, work, capsys):
 
 
 @pytest.mark.costly
+def test_jepsens_nemesis_does_not_keep_the_page_from_being_drawn(capsys):
+    path = Path(write_history("h.edn"))
+    path.write_text(2 * "{:process :nemesis, :type :info, :f :start-partition, :value nil}\n" + path.read_text())
+    assert run_cli(capsys, "open", path, "--out", "a.html") == (0, "a.html\n", "")
+    assert '<figure class="sb-picture' in Path("a.html").read_text()
+
+
+@pytest.mark.costly
 def test_options_reach_the_checker_and_the_suggested_commands(capsys):
     assert run_cli(capsys, "open", write_history(), "--as", "register", "--out", "a.html")[:2] == (0, "a.html\n")
     assert "<code>splitbrain explain h.jsonl --as register</code>" in Path("a.html").read_text()
