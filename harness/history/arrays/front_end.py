@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 SLACK_BYTES = 1024  # of output, beyond a kernel's growth
+_ENCODER, _DECODER = msgspec.json.Encoder(), msgspec.json.Decoder()
 
 
 class Output:
@@ -46,9 +47,14 @@ class Output:
 
 def encode_line(fields: Any) -> bytes:
     """Return an op's fields as a line of JSON. Raise Declined if JSON cannot hold them."""
+    return encode_lines([fields])
+
+
+def encode_lines(ops: list[Any]) -> bytes:
+    """Return the fields of several ops as `encode_line` does."""
     try:
-        if msgspec.json.decode(line := msgspec.json.encode(fields)) == fields:
-            return line + b"\n"
+        if _DECODER.decode_lines(lines := _ENCODER.encode_lines(ops)) == ops:
+            return lines
     except (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError):
         pass
     raise Declined("it has a value that JSON cannot hold")

@@ -11,7 +11,7 @@ from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.compiled.policy import MODE_VARIABLE, Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import fressian_lines, pieces, reading
-from splitbrain.harness.history.formats import csv_table, jepsen_edn, json_array, jsonl
+from splitbrain.harness.history.formats import csv_table, jepsen_edn, json_array, jsonl, porcupine
 from splitbrain.harness.history.jepsen import jepsen_run
 from splitbrain.harness.history.read import read_history
 
@@ -23,6 +23,7 @@ THRESHOLDS = {
     json_array: ("MIN_COLUMN_BYTES",),
     csv_table: ("MIN_ARRAY_BYTES",),
     jepsen_run: ("MIN_ARRAY_BYTES",),
+    porcupine: ("MIN_ARRAY_BYTES",),
     reading: ("MIN_OPS_TO_CONVERT",),
 }
 
