@@ -122,6 +122,21 @@ class Lookup:
         return np.where(self.sorted[places] == wanted, self.index[places], -1).astype(np.int64)
 
 
+class PairLookup:
+    """Finds pairs of a key's number and a code in two parallel arrays."""
+
+    def __init__(self, keys: Ints, codes: Ints) -> None:
+        numbers, distinct = number_codes(codes)
+        self.codes, self.width = Lookup(distinct), np.int64(len(distinct))
+        self.pairs = Lookup(keys * self.width + numbers)
+        self.is_distinct = self.pairs.is_distinct
+
+    def find(self, keys: Ints, codes: Ints) -> Ints:
+        """Return the index of each wanted pair, or -1."""
+        numbers = self.codes.find(codes)
+        return np.where(numbers >= 0, self.pairs.find(keys * self.width + numbers), -1)
+
+
 def count(mask: Any) -> int:
     """Return the number of true entries."""
     return int(np.count_nonzero(mask))

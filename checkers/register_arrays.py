@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from splitbrain.checkers.act_arrays import Ints, Mask
+from splitbrain.checkers.conventions import apply_nil_option
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, INFINITY, READ, Operation, operations_by_key
 from splitbrain.harness.history.arrays.shapes import KEYED, KEYED_PAIR
 from splitbrain.harness.history.history import History
@@ -40,10 +41,10 @@ class RegisterArrays(NamedTuple):
         return self.list_operations([position])[0]
 
 
-def read_register_arrays(history: History, keyed: str, model: str, initial: Hashable) -> RegisterArrays:
+def read_register_arrays(history: History, keyed: str, model: str, initial: Hashable, nil: str = "value") -> RegisterArrays:
     """Return the arrays. The arguments are the register checker's options. Raises HistoryError as `operations_by_key` does."""
-    arrays = None if history.table is None or model == "kv" else _read_table(history, model, initial)
-    return arrays or _convert_operations(operations_by_key(history, keyed, "nothing", model), initial)
+    arrays = None if history.table is None or model == "kv" else _read_table(history, model, initial, nil)
+    return arrays or _convert_operations(operations_by_key(apply_nil_option(history, nil), keyed, "nothing", model), initial)
 
 
 def _convert_operations(by_key: dict[Any, list[Operation]], initial: Hashable) -> RegisterArrays:
@@ -63,9 +64,9 @@ def _convert_operations(by_key: dict[Any, list[Operation]], initial: Hashable) -
     )
 
 
-def _read_table(history: History, model: str, initial: Hashable) -> RegisterArrays | None:
+def _read_table(history: History, model: str, initial: Hashable, nil: str) -> RegisterArrays | None:
     from splitbrain.checkers.keyed_arrays import number_pairs, read_keyed_acts
-    from splitbrain.harness.history.arrays.codes import number_codes
+    from splitbrain.harness.history.arrays.codes import NULL, number_codes
 
     keyed = read_keyed_acts(history, ("read", "write", "cas"), {KEYED, KEYED_PAIR})
     if keyed is None or isinstance(initial, tuple):
@@ -74,7 +75,8 @@ def _read_table(history: History, model: str, initial: Hashable) -> RegisterArra
     if ((table.shape == KEYED_PAIR) != table.named("cas")).any():
         return None
     is_read, is_cas = acts.named("read"), acts.named("cas")
-    kept = np.flatnonzero(acts.ok | (acts.crashed & ~is_read))
+    is_unrecorded = is_read & (keyed.given == NULL) & (nil == "unknown")
+    kept = np.flatnonzero((acts.ok & ~is_unrecorded) | (acts.crashed & ~is_read))
     call, is_read, is_cas = acts.call[kept], is_read[kept], is_cas[kept]
     ret = np.where(acts.ok, acts.done, INFINITY)[kept]
     del keyed, kept

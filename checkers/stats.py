@@ -45,8 +45,12 @@ class Stats:
 
     @staticmethod
     def warm(history: History) -> None:
-        """Count before the fork: a child process that touches every op copies all their memory pages."""
-        history.shared[Stats.name] = tally(history)
+        """Count before the fork: a child process that touches every op copies all their memory pages.
+
+        A table is counted in the child instead, while the other checkers run.
+        """
+        if history.table is None:
+            history.shared[Stats.name] = tally(history)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with these facts:

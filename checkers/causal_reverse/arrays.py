@@ -13,8 +13,8 @@ import numpy as np
 from splitbrain.checkers.act_arrays import (
     ActArrays,
     Ints,
-    Lookup,
     Mask,
+    PairLookup,
     count,
     find_first,
     mark_changes,
@@ -40,14 +40,14 @@ class _Inserts:
     def __init__(self, acts: ActArrays, key: Ints, numbers: Ints) -> None:
         numbers = numbers[np.lexsort((acts.process[numbers], key[numbers]))]
         self.key, self.call, self.ret, self.ok = key[numbers], acts.call[numbers], acts.ret[numbers], acts.ok[numbers]
-        self.rows = Lookup(acts.table.value[self.call])
+        self.rows = PairLookup(self.key, acts.table.value[self.call])
         begins = mark_changes(self.key, acts.process[numbers])
         self.session, self.earlier = np.cumsum(begins), sum_before(self.ok, begins)
         self.ends = np.sort(self.key[self.ok] * len(acts.table.kind) + self.ret[self.ok])
 
 
 def select_sample(history: History) -> Sample | None:
-    """Return the sample, or None unless all ops have a key, and each row is a scalar that is inserted at most once."""
+    """Return the sample, or None unless all ops have a key, and each row is a scalar that is inserted into its table at most once."""
     if (acts := _read_keyed_acts(history)) is None:
         return None
     key, is_read = number_codes(acts.table.key[acts.call])[0].astype(np.int64), acts.named("read")
@@ -98,8 +98,8 @@ def _classify_reads(acts: ActArrays, inserts: _Inserts, key: Ints, done: Ints, o
 
     `key` and `done` have an entry per read; `owner` and `rows` have the read and the code of each row.
     """
-    insert = inserts.rows.find(rows)
-    visible = (insert >= 0) & (inserts.key[insert] == key[owner]) & (inserts.call[insert] < done[owner])
+    insert = inserts.rows.find(key[owner], rows)
+    visible = (insert >= 0) & (inserts.call[insert] < done[owner])
     phantom, in_process = np.zeros(len(key), np.bool_), np.zeros(len(key), np.bool_)
     phantom[owner[~visible]] = True
     phantom_count = len(set(zip(owner[~visible].tolist(), rows[~visible].tolist(), strict=True)))

@@ -10,11 +10,12 @@ package's docstring defines acts and conflicts.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.budget import OutOfBudget
+from splitbrain.checkers.key_batches import iter_key_batches
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.monitors import priority_queue, queue, set_object, stack
@@ -24,7 +25,7 @@ from splitbrain.checkers.monitors.explanation import explain_conflict
 from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OBJECT_NOUNS, OPERATION_KINDS, Act, acts_by_key
 from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
 from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
-from splitbrain.checkers.objects.conventions import suggest_opposite_order
+from splitbrain.checkers.objects.conventions import fits_most_keys, suggest_opposite_order
 from splitbrain.checkers.options import BUDGET_OPTION, KEYED_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.settings.options import Option
@@ -58,6 +59,11 @@ class _Results(NamedTuple):
     keys: int
     searched: int
     seen: bool
+
+    def join(self, other: _Results) -> _Results:
+        """Return these results together with those for other keys."""
+        keys, searched = self.keys + other.keys, self.searched + other.searched
+        return _Results(self.bad + other.bad, self.spent + other.spent, keys, searched, self.seen or other.seen)
 
 
 class Monitor:
@@ -93,7 +99,8 @@ class Monitor:
             # conflicts as the fast path found. Otherwise check the whole history.
             if len(results.bad) + len(results.spent) >= prefiltered.conflicts:
                 return self._verdict(results._replace(keys=prefiltered.keys, seen=prefiltered.seen), context)
-        return self._verdict(self._check_keys(acts_by_key(history, self.object_, self.keyed)), context)
+        batches = (self._check_keys(acts_by_key(batch, self.object_, self.keyed)) for batch in iter_key_batches(history))
+        return self._verdict(reduce(_Results.join, batches), context)
 
     def find_suspects(self, history: History) -> Suspects | None:
         """Return the parts of a large history with keys that the arrays do not prove linearizable, or None if they do not apply."""
@@ -287,7 +294,8 @@ class PriorityQueue(Monitor):
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the opposite assumption about which value comes first."""
-        yield suggest_opposite_order(self.smallest_first, "first=smallest", "first=largest")
+        if not fits_most_keys(verdict):
+            yield suggest_opposite_order(self.smallest_first, "first=smallest", "first=largest")
 
     def rule(self) -> Rule:
         smallest = self.smallest_first

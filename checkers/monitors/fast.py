@@ -400,4 +400,4 @@ def prefilter_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Pre
     wanted = invoked[bad[line_element[invoked]] > 0]
     done = partner[wanted]
     left = np.sort(np.concatenate([wanted, done[done >= 0]]))
-    return Prefiltered(columns.keys, bool(columns.result.any()), left, int((bad == 1).sum()))
+    return Prefiltered(columns.keys, bool(columns.result[columns.kind == 1].any()), left, int((bad == 1).sum()))

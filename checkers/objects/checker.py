@@ -1,4 +1,6 @@
-"""The checker for objects of any model. It runs the complete search (search.py) on each object, and reports violations on small windows.
+"""The checker for objects of any model. It searches each object for an order, and reports violations on small windows.
+
+A quick search (depth_first.py) comes first, and the complete search (search.py) decides what that leaves open.
 
 The verdict is `unknown` if a search exceeds its budget of configurations, or if nothing was observed. search.py defines
 configurations. A *window* is a short stretch of an object's operations that still has no legal order (window.py).
@@ -6,17 +8,20 @@ configurations. A *window* is a short stretch of an object's operations that sti
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import msgspec
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.budget import OutOfBudget
 from splitbrain.checkers.conventions import apply_nil_option
+from splitbrain.checkers.key_batches import iter_key_batches
 from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.objects.conventions import suggest_model_settings
+from splitbrain.checkers.objects.depth_first import finds_order
 from splitbrain.checkers.objects.explanation import describe_next_ops, explain_window
 from splitbrain.checkers.objects.locks import explain_lock
 from splitbrain.checkers.objects.machine import MemoizedModel
@@ -25,7 +30,7 @@ from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 from splitbrain.checkers.objects.order import describe_longest_order
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
-from splitbrain.checkers.objects.search import DEFAULT_BUDGET, search_model
+from splitbrain.checkers.objects.search import DEFAULT_BUDGET, Stuck, search_model
 from splitbrain.checkers.objects.window import shrink_window
 from splitbrain.checkers.options import BUDGET_OPTION, FAILED_CAS_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
@@ -38,7 +43,28 @@ if TYPE_CHECKING:
     from splitbrain.checkers.keyed_arrays import Suspects
 
 MAX_REPORTED = 8
+MAX_EXPLAINED = 24  # further violations are only counted, since shrinking one takes far longer than finding it
 RULED_OUT = ["linearizable", "strict-serializable"]
+
+
+class Violation(NamedTuple):
+    """Operations without an order, and where their search got stuck. Unless `has_all_parts`, they concern only some parts of the object."""
+
+    operations: Sequence[Operation]
+    stuck: Stuck
+    has_all_parts: bool
+
+
+@dataclass
+class _Found:
+    """The results of the objects so far. `explained` has the first anomalies, each with the operations of its object."""
+
+    keys: set[Any] = field(default_factory=set)
+    objects: int = 0
+    observed: bool = False
+    violations: int = 0
+    explained: list[tuple[Anomaly, Sequence[Operation]]] = field(default_factory=list)
+    over_budget: list[Any] = field(default_factory=list)
 
 
 class Linearizable:
@@ -76,7 +102,7 @@ class Linearizable:
         self.keyed, self.failed_cas, self.budget = keyed, failed_cas, budget
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Return the verdict, with one anomaly per object: at most 8, those with the smallest window first.
+        """Return the verdict, with one anomaly per object: at most 8, those with the smallest window among the first 24.
 
         Facts: {"keys": n, "objects": n}.
         """
@@ -84,33 +110,21 @@ class Linearizable:
             return Verdict.unknown(
                 "no-real-time", "the history records only the order within each session, so real-time order cannot be checked"
             )
-        if (group_count := self._count_linearizable_groups(history)) is not None:
-            return Verdict(True, holds=["linearizable"], facts={"keys": 1, "objects": group_count})
-        suspects = self._find_suspects(history)
-        checked = apply_nil_option(history, self.nil) if suspects is None else suspects.history
-        objects = partition_history(checked, get_vocabulary(self.model), self.model, self.keyed, self.failed_cas)
-        violations: list[Anomaly] = []
-        over_budget: list[Any] = []
-        for (key, _), operations in objects.items():
-            try:
-                anomaly = judge_object(key, operations, self.model, self.get_witness_settings(), self.budget)
-            except OutOfBudget:
-                over_budget.append(key)
-                continue
-            if anomaly is not None:
-                violations.append(anomaly)
-        facts = {"keys": len({key for key, _ in objects}), "objects": len(objects)}
+        found, suspects = _Found(), self._find_suspects(history)
+        for batch in iter_key_batches(history) if suspects is None else [suspects.history]:
+            self._check_objects(apply_nil_option(batch, self.nil), found)
+        facts, over_budget = {"keys": len(found.keys), "objects": found.objects}, found.over_budget
         if suspects is not None:
-            facts = dict.fromkeys(facts, suspects.keys)
-        if violations:
-            violations = sorted(violations, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-            explained = [self._explain_as_lock(anomaly, objects, history) for anomaly in violations[:MAX_REPORTED]]
-            return self._build_invalid_verdict([*explained, *violations[MAX_REPORTED:]], facts, context)
+            facts = {"keys": 1 if self.model_name == "multi-register" else suspects.keys, "objects": suspects.keys}
+        if found.violations:
+            smallest = sorted(found.explained, key=lambda pair: (len(pair[0].ops), pair[0].ops))[:MAX_REPORTED]
+            anomalies = [self._explain_as_lock(anomaly, operations, history) for anomaly, operations in smallest]
+            return self._build_invalid_verdict(anomalies, found.violations, facts, context)
         if over_budget:
             first_key_clause = "" if over_budget[0] is None else f" (first: {show(over_budget[0])})"
             reason = f"{len(over_budget)} of {facts['objects']} objects need more than {self.budget} configurations{first_key_clause}"
             return Verdict.unknown("over-budget", reason, hint="raise the search limit with -o budget=N", facts=facts)
-        if not (suspects.observed if suspects else any(has_observations(operations, self.model) for operations in objects.values())):
+        if not (suspects.observed if suspects else found.observed):
             return Verdict.unknown(
                 "nothing-observed",
                 f"no successful operation shows the state of the {self.model.name}, so nothing was observed",
@@ -118,32 +132,42 @@ class Linearizable:
             )
         return Verdict(True, holds=["linearizable"], facts=facts)
 
-    def _count_linearizable_groups(self, history: History) -> int | None:
-        """Return the number of objects of a large multi-register history if the arrays prove it linearizable, and else None."""
-        is_plain = self.model_name == "multi-register" and not self.model.initial and (self.nil, self.keyed) == ("value", "auto")
-        if history.txns is None or not is_plain or not use_kernels():
-            return None
-        from splitbrain.checkers.objects.register_groups import count_linearizable_groups
-
-        return count_linearizable_groups(history.txns, self.budget)
+    def _check_objects(self, history: History, found: _Found) -> None:
+        """Search each object of the history, and add the results to `found`."""
+        for (key, _), operations in partition_history(history, get_vocabulary(self.model), self.model, self.keyed, self.failed_cas).items():
+            found.keys.add(key)
+            found.objects += 1
+            found.observed = found.observed or has_observations(operations, self.model)
+            try:
+                violation = find_violation(operations, self.model, self.budget)
+            except OutOfBudget:
+                found.over_budget.append(key)
+                continue
+            found.violations += violation is not None
+            if violation is not None and len(found.explained) < MAX_EXPLAINED:
+                found.explained.append((_build_anomaly(key, violation, self.model, self.get_witness_settings()), operations))
 
     def _find_suspects(self, history: History) -> Suspects | None:
-        """Return the locks of a large history that the arrays do not prove linearizable, or None if all objects must be searched."""
+        """Return the locks or groups of registers that the arrays do not prove linearizable, or None if all objects must be searched."""
+        is_plain = self.model_name == "multi-register" and not self.model.initial and (self.nil, self.keyed) == ("value", "auto")
+        if history.txns is not None and is_plain and use_kernels():
+            from splitbrain.checkers.keyed_arrays import Suspects
+            from splitbrain.checkers.objects.register_groups import count_ordered_groups, find_suspect_groups
+
+            if (group_count := count_ordered_groups(history)) is not None:
+                return Suspects(History([]), group_count, observed=True)
+            return find_suspect_groups(history, self.budget)
         if history.table is None or (self.nil, self.failed_cas) != ("value", "nothing"):
             return None
         from splitbrain.checkers.objects.cells import find_suspect_locks
 
         return find_suspect_locks(history, self.model)
 
-    def _explain_as_lock(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
+    def _explain_as_lock(self, anomaly: Anomaly, object_ops: Sequence[Operation], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""
-        # The search got stuck at the quoted op that returned last. One key may have several objects, so find the one with
-        # that op.
+        # The search got stuck at the quoted op that returned last.
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
         last_call = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
-        object_ops = next(
-            (ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last_call for op in ops)), ()
-        )
         explanation = explain_lock(object_ops, last_call, self.model, anomaly.key, history)
         if explanation is None:
             return anomaly
@@ -166,12 +190,11 @@ class Linearizable:
             "failed_cas": self.failed_cas,
         }
 
-    def _build_invalid_verdict(self, violations: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
-        anomalies = violations[:MAX_REPORTED]
+    def _build_invalid_verdict(self, anomalies: list[Anomaly], count: int, facts: dict[str, Any], context: CheckContext) -> Verdict:
         if resolve_object_model(context.expected) in STRICT_MODELS:
-            return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(violations)}, not_models=list(RULED_OUT), facts=facts)
-        reason = f"the history is not linearizable ({len(violations)} objects); this checker cannot decide whether it is {context.expected}"
-        return Verdict.unknown("model-not-decided", reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(violations)})
+            return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": count}, not_models=list(RULED_OUT), facts=facts)
+        reason = f"the history is not linearizable ({count} objects); this checker cannot decide whether it is {context.expected}"
+        return Verdict.unknown("model-not-decided", reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": count})
 
 
 def has_observations(operations: Sequence[Operation], model: Model) -> bool:
@@ -188,15 +211,27 @@ def judge_object(
     `witness` is the start of the anomaly's witness. It must have model, settings, keyed and failed_cas, as in
     `Linearizable.get_witness_settings`.
     """
+    violation = find_violation(operations, model, budget)
+    return None if violation is None else _build_anomaly(key, violation, model, witness)
+
+
+def find_violation(operations: Sequence[Operation], model: Model, budget: int) -> Violation | None:
+    """Return where the operations of one object get stuck, or None if they have an order. Raises OutOfBudget."""
     suspects = model.select_violation(operations)
     if suspects is not None and not suspects:
+        return None
+    if suspects is None and model.own_search is None and finds_order(operations, model, budget):
         return None
     # A violation that the model has selected is searched too, to find the place where it shows.
     stuck = search_model(suspects or operations, model, budget)
     if stuck is None:
         assert suspects is None, "the operations that a model selects as a violation have no linearization"
         return None
-    window = shrink_window(suspects or operations, stuck, model, has_all_parts=suspects is None or len(suspects) == len(operations))
+    return Violation(suspects or operations, stuck, suspects is None or len(suspects) == len(operations))
+
+
+def _build_anomaly(key: Any, violation: Violation, model: Model, witness: dict[str, Any]) -> Anomaly:
+    window = shrink_window(violation.operations, violation.stuck, model, has_all_parts=violation.has_all_parts)
     next_ops = describe_next_ops(window, model)
     indices = sorted({index for op in window.operations for index in (op.index, op.done) if index >= 0})
     details = {

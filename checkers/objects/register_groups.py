@@ -1,32 +1,44 @@
-"""Proves a large multi-register history linearizable from its arrays, by finding one order (register_group_kernels.py).
+"""Proves on arrays that most groups of a large multi-register history are linearizable, by finding one order (register_group_kernels.py).
 
 A *group* is a set of registers that transactions connect. Groups are separate objects, so they are searched one after another. A *version*
 is the number of a pair (key, value). A crashed transaction is assumed to have happened exactly if a version of it was read, and then before
 the first such read returned. If values repeat, that is a guess; but any order that is found with it is legal.
 
-Nothing is refuted here. If no order is found, the complete search decides.
+Nothing is refuted here. The complete search decides the groups for which no order is found.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.keyed_arrays import Suspects
 from splitbrain.checkers.objects.register_group_kernels import find_order, label_groups
+from splitbrain.checkers.rw_register.large import facts_if_serial
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.history.arrays.codes import NULL, number_codes
 from splitbrain.harness.history.arrays.field_kernels import TOKENS
 from splitbrain.harness.history.arrays.outline import KINDS
 from splitbrain.harness.history.arrays.txn_columns import NEVER, TxnColumns
+from splitbrain.harness.history.history import History
 
 Ints = NDArray[np.int64]
 WRITE = 2  # as in TxnColumns.f
 MAX_TXN_MOPS = 100  # the search compares each micro-op of a transaction with each of another
 
 
-def count_linearizable_groups(txns: TxnColumns, budget: int) -> int | None:
-    """Return the number of groups if an order of each is found, and some transaction has observed a register. Return None otherwise."""
-    if not _are_plain_registers(txns):
+def count_ordered_groups(history: History) -> int | None:
+    """Return the number of groups if the search of rw-register finds an order. It needs unique values, and is far quicker with them."""
+    if (txns := history.txns) is None or not _are_plain_registers(txns) or facts_if_serial(history) is None:
+        return None
+    return len(np.unique(_label_groups(txns, np.flatnonzero(txns.outcome != KINDS[FAIL]))))
+
+
+def find_suspect_groups(history: History, budget: int) -> Suspects | None:
+    """Return the groups for which no order is found; None unless the registers are plain, and some transaction has observed one."""
+    if (txns := history.txns) is None or not _are_plain_registers(txns):
         return None
     kept = np.flatnonzero(txns.outcome != KINDS[FAIL])
     call, size, is_ok = txns.call[kept], txns.size[kept], txns.outcome[kept] == KINDS[OK]
@@ -48,13 +60,38 @@ def count_linearizable_groups(txns: TxnColumns, budget: int) -> int | None:
     ret, is_crashed_write = txns.ret[kept], is_write & ~is_ok[owner]
     np.minimum.at(ret, owner[is_crashed_write], first_read_return[version[is_crashed_write]])
 
-    group = np.empty(len(kept), np.int64)
-    label_groups(first, size, key, np.arange(key_count), group)
+    group = _label_groups(txns, kept)
     is_read_only = np.bincount(owner[is_write], minlength=len(kept)) == 0
     mops = is_write, key, version, last_read_call[version]
-    if not find_order(_list_events(call, ret, is_ok, group), (first, size, ret, is_ok), mops, is_read_only, initial, budget):
-        return None
-    return len(np.unique(group))
+    events = _list_events(call, ret, is_ok, group)
+
+    def has_order(some_events: Ints, held: Ints) -> bool:
+        return bool(find_order(some_events, (first, size, ret, is_ok), mops, is_read_only, held, budget))
+
+    failed = []
+    if not has_order(events, initial.copy()):
+        parts = np.split(events, np.flatnonzero(np.diff(group[events >> 1])) + 1)
+        # A search changes only the registers of its own group in `initial`.
+        failed = [group[part[0] >> 1] for part in parts if len(parts) == 1 or not has_order(part, initial)]
+    return Suspects(_excerpt(history, txns, kept[np.isin(group, failed)]), len(np.unique(group)), observed=True)
+
+
+def excerpt_groups(history: History, txns: TxnColumns, positions: Sequence[int]) -> History:
+    """Return all calls of the groups that have a transaction which is invoked at one of these positions."""
+    kept = np.flatnonzero(txns.outcome != KINDS[FAIL])
+    group = _label_groups(txns, kept)
+    return _excerpt(history, txns, kept[np.isin(group, group[np.isin(txns.call[kept], positions)])])
+
+
+def _label_groups(txns: TxnColumns, kept: Ints) -> Ints:
+    group = np.empty(len(kept), np.int64)
+    label_groups(txns.first[kept], txns.size[kept], txns.key, np.arange(len(txns.key_texts[0])), group)
+    return group
+
+
+def _excerpt(history: History, txns: TxnColumns, chosen: Ints) -> History:
+    positions = np.sort(np.concatenate((txns.call[chosen], txns.done[chosen])))
+    return History(txns.ops(positions[positions >= 0]), history.header)
 
 
 def _are_plain_registers(txns: TxnColumns) -> bool:

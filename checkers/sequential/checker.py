@@ -93,13 +93,18 @@ class _MemoryModelChecker:
         return verdict
 
     def _check_components(self, history: History) -> Verdict | None:
-        """Return the verdict if the history can be split (components.py): that of its first invalid part, or else of an undecided one."""
+        """Return the verdict if the history can be split (components.py): that of its first invalid part, or else of an undecided one.
+
+        One that cannot be split and is too large for the clocks is given up here, before its operations are decoded.
+        """
         from splitbrain.checkers.register_arrays import read_register_arrays
         from splitbrain.checkers.sequential.components import Components
 
         components = Components(history, read_register_arrays(history, self.keyed, self.register, self.initial))
         if not components.applicable:
-            return None
+            facts = components.count_facts()
+            is_hopeless = components.ops.is_simple and facts["operations"] * facts["processes"] > MAX_CLOCK_ENTRIES
+            return _give_up(facts["operations"], facts["processes"], facts) if is_hopeless and components.ops.is_read.any() else None
         verdict = self._check_program(Program([], self.initial))
         for program in components.iter_programs(self.initial):
             if (of_part := self._check_program(program)).valid is False or verdict.valid is True:
@@ -112,9 +117,7 @@ class _MemoryModelChecker:
     def _check_program(self, program: Program) -> Verdict:
         processes, crashed = len({node.process for node in program.nodes}), sum(node.op.crashed for node in program.nodes)
         if len(program.nodes) * (processes + crashed) > MAX_CLOCK_ENTRIES:
-            return Verdict.unknown(
-                "over-budget", f"{len(program.nodes)} operations of {processes} processes exceed this checker's memory limit"
-            )
+            return _give_up(len(program.nodes), processes, {})
         sources = Sources(program)
         return self._check_sequential(program, sources) if self.model == SEQUENTIAL else self._check_views(program, sources)
 
@@ -194,6 +197,11 @@ class _MemoryModelChecker:
             witness,
         )
         return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(ruled_out))
+
+
+def _give_up(operations: int, processes: int, facts: dict[str, int]) -> Verdict:
+    reason = f"{operations} operations of {processes} processes exceed this checker's memory limit"
+    return Verdict.unknown("over-budget", reason, facts=facts)
 
 
 def _list_ruled_out(model: str) -> list[str]:

@@ -7,12 +7,16 @@ guarantee.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.conventions import apply_nil_option, suggest_register_assumptions
 from splitbrain.checkers.findings import unknown_without_real_time
+from splitbrain.checkers.key_batches import iter_key_batches
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
 from splitbrain.checkers.models import load_model_table, model_named, strongest, weakest
@@ -26,7 +30,7 @@ from splitbrain.checkers.options import (
     validate_options,
 )
 from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister
-from splitbrain.checkers.sequential.programs import Program, Sources, read_program
+from splitbrain.checkers.sequential.programs import Node, Program, Sources, read_program
 from splitbrain.checkers.sessions import monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads
 from splitbrain.checkers.sessions.explanation import build_anomaly
 from splitbrain.checkers.sessions.guarantee import Violation
@@ -38,6 +42,7 @@ from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
+IMPLIED = Reason("implied", "the history is linearizable, which implies all of these")
 
 
 class Guarantee(NamedTuple):
@@ -51,6 +56,19 @@ GUARANTEES = {
     module.NAME: Guarantee(module.find_violations, module.count_pairs)
     for module in (monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads)
 }
+
+
+@dataclass
+class _Found:
+    """The results of the keys so far. `pairs`, `counts` and `examples` are by guarantee, and an example is (length of cycle, anomaly)."""
+
+    keys: int = 0
+    pairs: Counter[str] = field(default_factory=Counter)
+    counts: Counter[str] = field(default_factory=Counter)
+    examples: defaultdict[str, list[tuple[int, Anomaly]]] = field(default_factory=lambda: defaultdict(list))
+    ambiguous: list[Node] = field(default_factory=list)
+    garbage_count: int = 0
+    garbage: list[Anomaly] = field(default_factory=list)
 
 
 class _SessionChecker:
@@ -90,29 +108,40 @@ class _SessionChecker:
         """
         if self.versions == "realtime" and (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        history = apply_nil_option(history, self.nil)
+        found = _Found()
+        for batch in iter_key_batches(history):
+            self._check_keys(apply_nil_option(batch, self.nil), found)
+        if found.garbage_count:
+            anomalies = sorted(found.garbage, key=lambda anomaly: anomaly.ops)[:MAX_REPORTED]
+            counts = {"garbage-read": found.garbage_count}
+            return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(_list_ruled_out(GUARANTEES)))
+        verdict = self._verdict(found)
+        verdict.facts = {"pairs": {name: found.pairs[name] for name in self.guarantees}, "keys": found.keys}
+        return verdict
+
+    def _check_keys(self, history: History, found: _Found) -> None:
+        """Check each key of the history, and add the results to `found`."""
         program = read_program(history, self.keyed, "nothing", self.register, self.initial)
         sources = Sources(program)
+        if self.versions != "ext" and sources.unwritten:
+            found.garbage_count += len(sources.unwritten)
+            found.garbage += [self._build_garbage_anomaly(program.nodes[place]) for place in sources.unwritten[:MAX_REPORTED]]
+            return
         revisions = self._read_revisions(history, program) if self.versions == "ext" else None
         node_versions = identify_versions(program, sources, revisions)
-        if self.versions != "ext" and sources.unwritten:
-            return self._report_garbage_reads(program, sources)
         keys = build_key_versions(program, node_versions, self.versions)
-        pairs = {name: sum(map(GUARANTEES[name].pairs, keys)) for name in self.guarantees}
-        violations = {
-            name: [violation for key_versions in keys for violation in GUARANTEES[name].violations(key_versions, self.one_order)]
-            for name in self.guarantees
-        }
-        verdict = self._verdict(program, violations, pairs, self._find_ambiguous_reads(program, node_versions))
-        verdict.facts = {"pairs": pairs, "keys": len(keys)}
-        return verdict
+        found.keys += len(keys)
+        found.ambiguous += [node for place, node in enumerate(program.nodes) if node.reads and place not in node_versions.read]
+        for name in self.guarantees:
+            found.pairs[name] += sum(map(GUARANTEES[name].pairs, keys))
+            violations = [violation for key_versions in keys for violation in GUARANTEES[name].violations(key_versions, self.one_order)]
+            found.counts[name] += len(violations)
+            shortest = sorted(violations, key=lambda violation: len(violation.circle))[:MAX_REPORTED]
+            found.examples[name] += [(len(violation.circle), self._build_anomaly(program, violation)) for violation in shortest]
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
-
-    def _find_ambiguous_reads(self, program: Program, node_versions: Any) -> list[int]:
-        return [place for place, node in enumerate(program.nodes) if node.reads and place not in node_versions.read]
 
     def _read_revisions(self, history: History, program: Program) -> dict[int, int]:
         """Map each node to the revision in its completion's `ext`, if there is one."""
@@ -124,20 +153,15 @@ class _SessionChecker:
                 revisions[call.invoke.index] = revision
         return {place: revisions[node.op.index] for place, node in enumerate(program.nodes) if node.op.index in revisions}
 
-    def _verdict(self, program: Program, violations: dict[str, list[Violation]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
-        violated = [name for name in self.guarantees if violations[name]]
-        if violated:
-            anomalies = [
-                self._build_anomaly(program, violation)
-                for name in violated
-                for violation in sorted(violations[name], key=lambda violation: len(violation.circle))[:MAX_REPORTED]
-            ]
-            counts = {name: len(violations[name]) for name in violated}
-            holds = [name for name in self.guarantees if not violations[name] and pairs[name]] if not ambiguous else []
-            ruled_out = {model for model, implied in load_model_table().implies.items() if implied & set(violated)}
-            return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(ruled_out), holds=holds)
+    def _verdict(self, found: _Found) -> Verdict:
+        pairs, ambiguous = found.pairs, found.ambiguous
+        if violated := [name for name in self.guarantees if found.counts[name]]:
+            anomalies = [anomaly for name in violated for _, anomaly in sorted(found.examples[name], key=itemgetter(0))[:MAX_REPORTED]]
+            counts = {name: found.counts[name] for name in violated}
+            holds = [name for name in self.guarantees if name not in violated and pairs[name]] if not ambiguous else []
+            return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(_list_ruled_out(violated)), holds=holds)
         if ambiguous:
-            node = program.nodes[ambiguous[0]]
+            node = min(ambiguous, key=lambda node: node.op.call)
             ambiguous_clause = f"{format_count(len(ambiguous), 'operation')} saw a value whose version is not certain"
             reason = f"{ambiguous_clause} (first: {node.text()}); the unambiguous operations show no violation"
             return Verdict.unknown("ambiguous-history", reason)
@@ -152,18 +176,18 @@ class _SessionChecker:
         anomaly.witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial), "one_order": self.one_order}
         return anomaly
 
-    def _report_garbage_reads(self, program: Program, sources: Sources) -> Verdict:
-        """Return the verdict for reads of values that were never written, which violate every model of a register."""
-        ruled_out = sorted(model for model, implied in load_model_table().implies.items() if implied & set(GUARANTEES))
-        anomalies = []
-        for place in sources.unwritten[:MAX_REPORTED]:
-            node = program.nodes[place]
-            message = f"{node.text()}, but {show(node.op.a)} was never written (or only by a write that certainly failed)."
-            ops = [index for index in (node.op.index, node.op.done) if index >= 0]
-            witness = {"op": node.op.index, "register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
-            anomalies.append(Anomaly("garbage-read", message, ops, key=thaw(node.key), rules_out=ruled_out, witness=witness))
-        counts = {"garbage-read": len(sources.unwritten)}
-        return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(ruled_out))
+    def _build_garbage_anomaly(self, node: Node) -> Anomaly:
+        """Return the anomaly of a read of a value that was never written, which violates every model of a register."""
+        message = f"{node.text()}, but {show(node.op.a)} was never written (or only by a write that certainly failed)."
+        ops = [index for index in (node.op.index, node.op.done) if index >= 0]
+        witness = {"op": node.op.index, "register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
+        return Anomaly("garbage-read", message, ops, key=thaw(node.key), rules_out=_list_ruled_out(GUARANTEES), witness=witness)
+
+
+def _list_ruled_out(guarantees: Iterable[str]) -> list[str]:
+    """Return the models that imply one of these guarantees."""
+    violated = set(guarantees)
+    return sorted(model for model, implied in load_model_table().implies.items() if implied & violated)
 
 
 class MonotonicReads(_SessionChecker):
@@ -210,16 +234,21 @@ class Sessions(_SessionChecker):
         wanted = model_named(context.expected) if context.expected else ""
         implied = load_model_table().implies.get(wanted, frozenset())
         self.guarantees = tuple(name for name in GUARANTEES if not wanted or name in implied)
+        is_decidable = wanted in ("", PramRegister.model, CausalRegister.model, *GUARANTEES)
+        # In arrays, linearizability is far quicker to show than the guarantees. But revisions may contradict it.
+        if history.table is not None and is_decidable and self.versions != "ext" and self._is_linearizable(history):
+            return Verdict(True, reasons=[IMPLIED], holds=["linearizable"])
         verdict = super().check(history, context)
         if verdict.valid == "unknown" and self._is_linearizable(history):
-            return Verdict(
-                True,
-                reasons=[Reason("implied", "the history is linearizable, which implies all of these")],
-                holds=["linearizable"],
-                facts=verdict.facts,
-            )
+            return Verdict(True, reasons=[IMPLIED], holds=["linearizable"], facts=verdict.facts)
+        # Without assumptions about versions, a violated guarantee settles each model that implies it.
+        is_settling = history.table is not None and (self.versions, self.one_order) == ("session", False)
+        settled = _list_ruled_out(verdict.counts) if is_settling else []
         holds, ruled_out = list(verdict.holds), list(verdict.not_models)
         for checker in (PramRegister, CausalRegister):
+            if checker.model in settled:
+                verdict.facts[checker.model] = False
+                continue
             model_verdict = checker(register=self.register, keyed=self.keyed, initial=thaw(self.initial), nil=self.nil).check(
                 history, context
             )
@@ -232,7 +261,7 @@ class Sessions(_SessionChecker):
                 verdict.set_reasons(*model_verdict.list_reasons())
                 verdict.anomalies, verdict.counts = verdict.anomalies + model_verdict.anomalies, {**verdict.counts, **model_verdict.counts}
         verdict.holds, verdict.not_models = strongest(set(holds)), weakest(set(ruled_out))
-        if wanted not in ("", PramRegister.model, CausalRegister.model, *GUARANTEES) and verdict.valid is True:
+        if not is_decidable and verdict.valid is True:
             verdict.valid = "unknown"
             headline = f"this checker cannot decide whether the history is {wanted}"
             verdict.set_reasons(Reason("model-not-decided", headline, hint="use --as register"))

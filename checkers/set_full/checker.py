@@ -8,13 +8,14 @@ final reads of each node separately.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from copy import copy
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.final_reads import find_final_reads, needs_final_reads
 from splitbrain.checkers.findings import unknown_without_real_time
+from splitbrain.checkers.key_batches import iter_key_batches
 from splitbrain.checkers.models import load_model_table, weakest
 from splitbrain.checkers.set_full.classify import (
     DUPLICATE,
@@ -49,7 +50,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.recovery import DoublesCounted
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
 from splitbrain.harness.history.arrays.shapes import ATOM, OTHER, PAIR
 from splitbrain.harness.history.history import History
 
@@ -110,7 +111,8 @@ class SetFull:
             return verdict
         findings: list[_KeyFinding] = []
         fates = SetAccount(history, context, promises_linearizability(context.expected))
-        sets: list[tuple[Hashable, SetOperations, Sweep]] = []
+        pairs: list[Anomaly] = []
+        checks_pairs, has_removes = self.mode in ("set-full", "keys") and promises_linearizability(context.expected), False
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
         unproved, unread, shard_keys = history, UnreadKeys(context.nodes), list_shard_keys(context)
@@ -124,13 +126,12 @@ class SetFull:
                 unproved, facts, outcomes = sound.others, sound.totals, Counter(sound.outcomes)
                 fates.add_sound(outcomes["ok"], sound.unread)
                 fates.account.at_end.reads = facts["reads"]
-        for key, set_ops in _get_sets(unproved).items():
+        for key, set_ops in _iter_sets(unproved):
             final = _select_final_reads(history, set_ops, context)
             if self.mode == "set":
                 set_ops.reads = final = find_last_reads(set_ops.reads)
                 final.sort(key=lambda read: read.ret)
             sweep = Sweep(set_ops)
-            sets.append((key, set_ops, sweep))
             set_findings = classify_elements(set_ops, sweep, final)
             if self._acknowledged_only:
                 promised = [entry for entry in set_findings if not is_missing_without_acknowledgement(set_ops, entry)]
@@ -154,6 +155,11 @@ class SetFull:
             set_findings = fates.settle(key, sweep, final, set_findings)
             findings += [_KeyFinding(key, set_ops, final, finding) for finding in set_findings]
             outcomes.update(set_ops.outcomes)
+            has_removes = has_removes or bool(set_ops.removes)
+            # Any other finding violates linearizability, and then the pairs are not reported.
+            checks_pairs = checks_pairs and all(finding.type == NEVER_READ for finding in set_findings)
+            if checks_pairs and (contradiction := find_contradiction(set_ops, sweep)) is not None:
+                pairs.append(build_pair_anomaly(key, set_ops, contradiction))
             facts.update(
                 {"reads": len(set_ops.reads), "elements": len(set_ops.adds.keys() | set_ops.failed.keys()), "known": len(sweep.known)}
             )
@@ -168,8 +174,8 @@ class SetFull:
         if undecided and verdict.valid is not False:
             verdict.valid = "unknown"
             verdict.set_reasons(undecided)
-        if self.mode in ("set-full", "keys") and verdict.valid is not False and promises_linearizability(context.expected):
-            _check_pairs(verdict, sets)
+        if checks_pairs:
+            _add_pairs(verdict, pairs, has_removes)
         if self.mode == "elements" and verdict.valid is True:
             verdict.set_reasons(*verdict.list_reasons(), NO_SNAPSHOTS)
         return fates.account.close(verdict)
@@ -234,24 +240,22 @@ def _list_doubled_writes(findings: list[_KeyFinding], context: CheckContext, is_
     return {"doubled_ops": doubled} if context.is_run and (doubled or could_count) else {}
 
 
-def _get_sets(history: History) -> dict[Any, SetOperations]:
-    set_ops = history.shared.get(SetFull.name)
-    return sets_by_key(history) if set_ops is None else {None: copy(set_ops)}
+def _iter_sets(history: History) -> Iterator[tuple[Any, SetOperations]]:
+    if (set_ops := history.shared.get(SetFull.name)) is not None:
+        yield None, copy(set_ops)
+        return
+    for batch in iter_key_batches(history):
+        yield from sets_by_key(batch).items()
 
 
-def _check_pairs(verdict: Verdict, sets: list[tuple[Hashable, SetOperations, Sweep]]) -> None:
-    """Check pairs of elements too, and update the verdict. If they pass, a set without removes is linearizable."""
-    pairs = [
-        build_pair_anomaly(key, set_ops, contradiction)
-        for key, set_ops, sweep in sets
-        if (contradiction := find_contradiction(set_ops, sweep)) is not None
-    ]
+def _add_pairs(verdict: Verdict, pairs: list[Anomaly], has_removes: bool) -> None:
+    """Add the anomalies among pairs of elements to the verdict. If there are none, a set without removes is linearizable."""
     if pairs:
         verdict.valid, verdict.not_models = False, weakest(RULED_OUT)
         verdict.set_reasons()
         verdict.anomalies = pairs[:MAX_REPORTED] + verdict.anomalies
         verdict.counts, verdict.broken = {NONLINEARIZABLE: len(pairs), **verdict.counts}, [NONLINEARIZABLE]
-    elif verdict.valid is True and not any(set_ops.removes for _, set_ops, _ in sets):
+    elif verdict.valid is True and not has_removes:
         verdict.holds = ["linearizable"]
 
 

@@ -14,10 +14,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.act_arrays import Ints, Lookup, Mask, count, mark_changes, reduce_by_group
+from splitbrain.checkers.act_arrays import Ints, Mask, PairLookup, count, mark_changes, reduce_by_group
 from splitbrain.checkers.keyed_arrays import KeyedActs, read_keyed_acts
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.history.arrays.codes import number_codes
 from splitbrain.harness.history.arrays.shapes import KEYED, KEYED_OTHER, KEYED_PAIR
 from splitbrain.harness.history.history import History
 
@@ -75,8 +74,7 @@ def find_sound_sets(history: History, context: CheckContext) -> SoundSets | None
 def _find_levels(keyed: KeyedActs, adds: Ints, reads: Ints) -> tuple[Ints, Mask] | None:
     """Return each read's size and each add's level, and the mask of the reads that are not a list of distinct, added elements."""
     acts, key = keyed.acts, keyed.key
-    numbers, codes = number_codes(acts.table.value[acts.call[adds]])
-    elements, pairs = Lookup(codes), Lookup(key[adds] * len(codes) + numbers)
+    pairs = PairLookup(key[adds], acts.table.value[acts.call[adds]])
     if not pairs.is_distinct:
         return None
     size, is_wrong = np.full(len(key), UNSEEN), np.zeros(len(key), np.bool_)
@@ -84,9 +82,9 @@ def _find_levels(keyed: KeyedActs, adds: Ints, reads: Ints) -> tuple[Ints, Mask]
         results = acts.table.parse(acts.done[batch], "value").member("value")
         size[batch], is_wrong[batch] = results.lengths, ~results.is_list
         owner, items = results.items()
-        read, element = batch[owner], elements.find(items.codes)
-        add = pairs.find(key[read] * len(codes) + element)
-        is_added = (element >= 0) & (add >= 0)
+        read = batch[owner]
+        add = pairs.find(key[read], items.codes)
+        is_added = add >= 0
         is_wrong[read[~is_added]] = True
         np.minimum.at(size, adds[add[is_added]], size[read[is_added]])
         shown = np.sort((read << 32 | add)[is_added])

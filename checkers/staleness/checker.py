@@ -79,8 +79,9 @@ class Staleness:
 
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        history = apply_nil_option(history, self.nil)
-        ops = read_register_arrays(history, self.keyed, self.register, self.initial)
+        if context.is_run:  # its account of writes also looks at the history
+            history = apply_nil_option(history, self.nil)
+        ops = read_register_arrays(history, self.keyed, self.register, self.initial, self.nil)
         reads = Measurements(ops, history.outline.time)
         facts = summarize_staleness(reads, context.get_timeline(history), context.is_run)
         facts["worst"] = [self._describe_read(reads.describe(read)) for read in reads.ranked[:MAX_REPORTED]]

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 PACKAGE = "splitbrain.checkers."
 REGISTER_CHECKERS = frozenset({"registers", "sequential", "sessions", "staleness"})  # these report each other's findings
 TRANSACTION_CHECKERS = frozenset({"list_append", "rw_register", "serial", "weak_isolation", "long_fork"})
-KEYED_CHECKERS = frozenset({"causal", "monitors", "objects", "sequential", "set_full", "staleness"})  # need only the quoted ops' keys
+KEYED_CHECKERS = frozenset({"causal", "monitors", "objects", "sequential", "sessions", "set_full", "staleness"})  # need only some keys
 QUOTED_OPS_CHECKERS = frozenset({"bank", "echo", "monotonic", "predicate_g2", "replicas", "unique_ids"})  # need only the quoted ops
 ARRAY_CHECKERS = frozenset({"causal_reverse", "counter", "log", "orders", "total_queue", "watch"})  # one excerpt serves all witnesses
 
@@ -60,6 +60,10 @@ class Witnesses:
     def _excerpt_builders(self, family: str) -> list[Callable[[Anomaly], History]]:
         if family in TRANSACTION_CHECKERS:
             return [self._transactions.of_values, self._transactions.of_keys]
+        if family == "objects" and (txns := self.history.txns) is not None and txns.holds_registers and not is_decoded(self.history):
+            from splitbrain.checkers.objects.register_groups import excerpt_groups
+
+            return [lambda anomaly: excerpt_groups(self.history, txns, anomaly.ops)]
         if family == "set_full":
             return [partial(self._sets.of_elements, reads=reads) for reads in (1, 32)]
         if family in ARRAY_CHECKERS and (excerpt := self._of_arrays) is not None:

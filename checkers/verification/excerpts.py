@@ -81,10 +81,10 @@ class Excerpts:
         rows = np.concatenate((rows, partner[rows]))
         return History(columns.ops(np.array(sorted(set(rows[rows >= 0].tolist())), np.int64)), self.history.header)
 
-    def of_register(self, anomaly: Anomaly) -> History:
+    def of_register(self, anomaly: Anomaly, *, is_whole: bool = False) -> History:
         """Return the excerpt for a witness about a register, in a history with a table: all calls on its key.
 
-        For a conflict of zones on a long key, it has only those with a quoted value. Values are unique there, so no others matter.
+        Unless it `is_whole`, that of a conflict of zones on a long key has only the calls with a quoted value, since values are unique.
         """
         from splitbrain.harness.history.arrays.shapes import UNKEYED
         from splitbrain.harness.history.arrays.tokens import detect_form, view_as_registers
@@ -93,7 +93,7 @@ class Excerpts:
         table = view_as_registers(self.history.table, keyed := anomaly.witness.get("keyed", "auto"))
         is_keyed = detect_form(table, keyed) != UNKEYED
         chosen = (table.process >= 0) & (table.key == table.key[anomaly.ops[0]] if is_keyed else True)
-        if anomaly.witness.get("rule", "search") != "search" and chosen.sum() > MAX_WHOLE_KEY_LINES:
+        if not is_whole and anomaly.witness.get("rule", "search") != "search" and chosen.sum() > MAX_WHOLE_KEY_LINES:
             positions = chosen.nonzero()[0]
             quoted = {table.encode(op[field]) for op in anomaly.witness["operations"] for field in "ab"}
             # Without keys, a cas has its old value in the column of keys. Other ops have 0 as their second value, which only adds some.

@@ -10,11 +10,11 @@ from splitbrain.checkers.budget import Budget, OutOfBudget
 from splitbrain.checkers.linearizable import search as register_search
 from splitbrain.checkers.linearizable.operations import freeze
 from splitbrain.checkers.monitors import SetObject
-from splitbrain.checkers.objects import Linearizable, bag, machine, make_model, search, window
+from splitbrain.checkers.objects import Linearizable, bag, depth_first, machine, make_model, search, window
 from splitbrain.checkers.objects.model import Act
 from splitbrain.checkers.objects.operations import UNKNOWN
 from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
-from splitbrain.checkers.objects.register_groups import count_linearizable_groups
+from splitbrain.checkers.objects.register_groups import find_suspect_groups
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sequential import SequentialRegister
 from splitbrain.harness.check.interface.protocol import CheckContext
@@ -142,6 +142,7 @@ def test_a_budget_saves_up_no_more_than_its_size():
 def test_ordinary_work_does_not_add_up(make_checker, calls, monkeypatch):
     monkeypatch.setattr(register_search, "MAX_PYTHON_CONFIGS", 1)
     monkeypatch.setattr(register_search, "_should_avoid_compiling", lambda: False)
+    monkeypatch.setattr(depth_first, "MAX_CONFIGS", 0)
     recorded = history(write_calls(*calls * 200))
     assert make_checker(budget=50).check(recorded, LINEARIZABLE).valid == "unknown"
     monkeypatch.setattr("splitbrain.checkers.budget.OPS_PER_REFILL", 10)
@@ -158,6 +159,7 @@ def test_ordinary_work_does_not_add_up_in_a_sequential_search(monkeypatch):
 
 def test_an_explosion_after_much_ordinary_work_is_over_budget(monkeypatch):
     monkeypatch.setattr("splitbrain.checkers.budget.OPS_PER_REFILL", 10)
+    monkeypatch.setattr(depth_first, "MAX_CONFIGS", 0)
     pushes = "".join(f"{process} {type_} push {process}\n" for type_ in ("invoke", "ok") for process in range(6))
     verdict = check(write_calls(*[("push", 1, 1), ("pop", "null", 1)] * 500) + pushes, "stack", budget=100)
     assert verdict.valid == "unknown" and "need more than 100 configurations" in verdict.reason
@@ -171,7 +173,7 @@ def test_the_orders_found_in_arrays_match_the_oracle(name, share, sample):
         if (large := with_txns(recorded)) is None:
             continue
         is_valid = oracle.linearizable(oracle.operations(recorded, ()), oracle.ORACLE_OBJECTS[name][0])
-        is_found = count_linearizable_groups(large.txns, SMALL_BUDGET) is not None
+        is_found = (suspects := find_suspect_groups(large, SMALL_BUDGET)) is not None and not suspects.history.ops
         assert is_valid or not is_found, i
         verdict = checker.check(large, LINEARIZABLE)
         assert verdict == checker.check(recorded, LINEARIZABLE), i
@@ -186,7 +188,7 @@ def test_a_long_history_of_transactions_is_not_decoded(crashing, monkeypatch):
     large = with_txns(made.crashed("multi-register", 2000, crashing, seed=1, clients=12))
     assert Linearizable("multi-register", budget=SMALL_BUDGET).check(large, LINEARIZABLE).valid is True
     assert not large.is_decoded
-    assert count_linearizable_groups(large.txns, 100) is None
+    assert find_suspect_groups(large, 100).history.ops
 
 
 def test_arrays_leave_other_settings_and_malformed_completions_to_the_search():

@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from splitbrain.checkers.objects import make_model
+from splitbrain.checkers.objects import depth_first, make_model
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
 from splitbrain.checkers.objects.model import UNKNOWN, Act
@@ -33,6 +33,7 @@ def test_random_histories_match_the_oracle(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["counter", "set", "deque", "multi-register", "permits", "unordered-queue"])
 def test_unlimited_and_beam_passes_match_the_oracle(name, monkeypatch):
+    monkeypatch.setattr(depth_first, "MAX_CONFIGS", 0)
     monkeypatch.setattr(searching, "FIRST_PASS_BUDGET", 0)
     monkeypatch.setattr(searching, "BEAM_WIDTHS", (1,))
     monkeypatch.setattr(searching, "UNLIMITED_PASS_BUDGET", 300)

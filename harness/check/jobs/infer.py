@@ -12,6 +12,7 @@ from typing import Any
 from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.history.arrays.shapes import ATOM
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.maelstrom import translate_ops
 from splitbrain.harness.history.keys import strip_key
@@ -25,7 +26,8 @@ def normalize_op_names(history: History) -> None:
     """Normalize READ, Read and :read to read, for operation names that some model has. Translate Maelstrom's operations."""
     if not isinstance(history.ops, list):
         names = () if history.table is None else history.table.fs
-        if "broadcast" in names or ("echo" in names and "workload" not in history.header):
+        has_only_scalars = history.table is not None and history.table.shapes == {ATOM}  # Maelstrom's replies are objects
+        if "broadcast" in names or ("echo" in names and "workload" not in history.header and not has_only_scalars):
             history.ops, history.table, history.columns = list(history.ops), None, None
             translate_ops(history)
         return  # names in columns are already lower-case
