@@ -30,6 +30,8 @@ from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.history import History
 
+MEMORY_MODELS = frozenset({"sequential", "causal", "PRAM"})  # their checkers report only one violation, and grow faster than the history
+
 
 class LinearizableRegister(LinearizabilityCheck):
     """Checks registers against the promised model.
@@ -85,11 +87,30 @@ class LinearizableRegister(LinearizabilityCheck):
         verdict = self.check_linearizable(history)
         if model in STRICT_MODELS or verdict.valid is True:
             return verdict
-        return check_weaker_model(weaker, model, history, context, verdict)
+        refuted = _refute_on_one_key(weaker, model, history, context, verdict)
+        return check_weaker_model(weaker, model, history, context, verdict, refuted)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
+
+
+def _refute_on_one_key(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict | None:
+    """Return the verdict on a large history if one of its reported keys violates the model by itself, and else None.
+
+    An order or a view that explains all keys also explains each one alone.
+    """
+    if checker is None or model not in MEMORY_MODELS or history.table is None or history.is_decoded:
+        return None
+    from splitbrain.checkers.verification.excerpts import Excerpts
+
+    for anomaly in strict.anomalies:
+        if anomaly.key is not None:
+            verdict = checker.check(Excerpts(history).of_register(anomaly, is_whole=True), context)
+            if verdict.valid is False:
+                verdict.facts = {}  # they describe only that key
+                return verdict
+    return None
 
 
 def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
