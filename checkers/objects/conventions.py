@@ -11,6 +11,7 @@ from typing import Any
 
 from splitbrain.checkers.acts import get_acts_of_key
 from splitbrain.checkers.conventions import suggest_initial_values, suggest_register_assumptions
+from splitbrain.checkers.key_batches import iter_key_batches
 from splitbrain.checkers.objects.model import Model
 from splitbrain.harness.check.interface.protocol import Otherwise
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
@@ -70,7 +71,7 @@ def _suggest_counter_start(initial: int, history: History, verdict: Verdict) -> 
 def _follows_an_op(history: History, anomaly: Anomaly) -> bool:
     """Return whether an operation on the same object had succeeded before the first quoted read began."""
     began = min(op["call"] for op in anomaly.witness["operations"] if op["f"] == "read")
-    return any(act.ok and act.ret < began for act in get_acts_of_key(history, anomaly.key))
+    return any(act.ok and act.ret < began for batch in iter_key_batches(history) for act in get_acts_of_key(batch, anomaly.key))
 
 
 def _count_requested_permits(witness: Mapping[str, Any]) -> int:
