@@ -37,6 +37,7 @@ GENERATORS = (
     correctness_page.format_stacks,
     correctness_page.format_causes,
     speed_page.format_speed,
+    speed_page.format_sizes,
     speed_page.format_workload_speed,
     speed_page.format_long_runs,
     speed_page.format_tracing,

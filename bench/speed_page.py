@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Iterator
+from operator import itemgetter
 
 from evidence_blocks import Row, format_range, format_source, format_table, read_newest_rows
 from peers import GROUPS, PEERS
+from sizes import SIZES, VERDICTS, WAYS, select_cases
 
 # Each peer appears at a small and a large size if it was measured at both, so that the table shows losses as well as wins.
 SHOWN_HISTORIES = (
@@ -42,6 +44,33 @@ def format_speed() -> Iterator[str]:
         f"There were {sum(not row['passed'] for row in compared) or 'no'} wrong or differing verdicts."
     )
     yield from format_source("./dev bench peers", "peers", compared)
+
+
+def format_sizes() -> Iterator[str]:
+    """Yield the time and memory of all checkers and formats at each size, and name the misses."""
+    rows, lines = read_newest_rows("sizes"), []
+    for size in sorted({row["size"] for row in rows}):
+        cells = [row for row in rows if row["size"] == size]
+        met = [row for row in cells if not row["miss"]]
+        medians = (f"{statistics.median(row['s'] for row in met if row['way'] == way):.1f} s" for way in WAYS)
+        slowest, largest = (max(met, key=itemgetter(figure)) for figure in ("s", "mb"))
+        worst = f"{slowest['s']:.0f} s (`{slowest['history']}`)", f"{largest['mb']:,} MB (`{largest['history']}`)"
+        lines.append((f"{size:,}", f"{len(met)} of {len(cells)}", *medians, *worst))
+    yield from format_table(
+        "operations | within the limits | median of `check` | of the report | of the API | longest | most memory", lines
+    )
+    first_misses: dict[tuple[str, str], Row] = {}
+    for row in sorted(rows, key=itemgetter("size")):
+        if row["miss"]:
+            first_misses.setdefault((row["history"], row["verdict"]), row)
+    yield ""
+    misses = ((f"`{history}`", verdict, f"{row['size']:,}", row["miss"]) for (history, verdict), row in sorted(first_misses.items()))
+    yield from format_table("miss | history | first at | result", misses)
+    histories = {(case.name, verdict) for case in select_cases(()) for verdict in VERDICTS}
+    lacking = {size: histories - {(row["history"], row["verdict"]) for row in rows if row["size"] == size} for size in SIZES}
+    if gaps := [f"{len(left)} at {size:,} operations" for size, left in lacking.items() if left]:
+        yield from ("", f"Of the {len(histories)} histories, these were not measured: {'; '.join(gaps)}.")
+    yield from format_source("./dev bench sizes --rotate --jobs 2", "sizes", rows)
 
 
 def format_workload_speed() -> Iterator[str]:
