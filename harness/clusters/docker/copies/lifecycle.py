@@ -112,6 +112,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
                 _provide_images(supply, form, settings)
+            followers = list_followers(blueprint.model["services"], blueprint.data_services)  # while all mounts have the long syntax
             copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy)
             if change is not None:
                 copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)
@@ -125,7 +126,6 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         for note in copy.notes:
             say(f"note: {note}")
         _workers[source].update(settings.workers)
-        followers = list_followers(blueprint.model["services"], copy.data_services)
         readiness = ReadinessWait(
             engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services, followers=followers
         )

@@ -23,9 +23,10 @@ def list_followers(services: Model, data_services: Collection[str]) -> list[str]
     """Return the data services that depend on another of the same store."""
 
     def follows(service: Model) -> bool:
-        return any(other in data_services and seem_same_store(service, services[other]) for other in service.get("depends_on", ()))
+        needed = [other for name, other in services.items() if name in data_services and name in service.get("depends_on", ())]
+        return any(seem_same_store(service, other) for other in needed)
 
-    return [name for name in data_services if follows(services[name])]
+    return [name for name, service in services.items() if name in data_services and follows(service)]
 
 
 class SecondStarts:

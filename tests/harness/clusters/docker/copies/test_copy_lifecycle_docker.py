@@ -13,6 +13,8 @@ import pytest
 import tomli_w
 
 from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
+from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
+from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness import copies
 from testkit.harness.copies import COMPOSE_VERSIONS, REDIS, run_splitbrain, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason
@@ -74,6 +76,14 @@ def test_the_load_waits_for_the_job_and_the_set_up_and_a_replay_gets_a_fresh_cop
     ]
     assert not [path for path in (tmp_path / "store").rglob("*") if path.is_file() and b"s3cr3t" in path.read_bytes()]
     assert not subprocess.check_output(["docker", "images", "-q", "never-tagged"])
+
+
+@pytest.mark.parametrize("version", COMPOSE_VERSIONS)
+def test_stores_with_anonymous_volumes_may_depend_on_each_other(redis, version, tmp_path, monkeypatch):
+    use_compose(version, monkeypatch)
+    file = write_compose(tmp_path, {"redis": redis, "redis-replica": redis | {"depends_on": ["redis"]}})
+    with open_copy(CopySource((str(file),)), print) as copy:
+        assert copy.data_services == ("redis", "redis-replica")
 
 
 @pytest.mark.parametrize(
