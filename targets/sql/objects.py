@@ -19,6 +19,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
+import msgspec
+
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.capabilities import Answer, Ext, Result
 
@@ -85,7 +87,8 @@ class SqlObjects(abc.ABC):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        return [json.loads(element) for (element,) in await self.ask_read("select element from members where name = %s", name)]
+        rows = await self.ask_read("select element from members where name = %s", name)
+        return [msgspec.json.decode(element) for (element,) in rows]
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
         """Add a value to the end of a queue."""
@@ -143,7 +146,7 @@ class SqlObjects(abc.ABC):
         contents: dict[str, Any] = {}
         for name, value, items, element in await self.ask_own(DUMP_SQL, len(prefix), prefix, len(prefix), prefix):
             if element is not None:
-                contents.setdefault(name, []).append(json.loads(element))
+                contents.setdefault(name, []).append(msgspec.json.decode(element))
             else:
                 contents[name] = json.loads(value if value is not None else f"[{items}]")
         return contents

@@ -34,8 +34,8 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
     while True:
         begun = clock.monotonic()
         try:
-            if not all(pids.get(node) for node in nodes):  # at the start, and after a restart of a node
-                pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
+            if unknown := [node for node in nodes if not pids.get(node)]:  # at the start, and after a restart of a node
+                pids |= {node: place["pids"] for node, place in (await plane.places(unknown)).items()}
             sent_ns = clock.time_ns()
             answer = await plane.read("offsets", nodes=pids)
             offsets = compute_offsets(answer["nodes"], sent_ns, clock.time_ns())
