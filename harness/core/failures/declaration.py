@@ -11,7 +11,7 @@ from splitbrain.harness.core.failures.descriptions import Description
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.verdicts.fixes import Mechanism
 
-OPENING_REQUESTS, MIN_OPENING_S = 80, 1.0  # before the failure, so that it has writes to lose
+OPENING_REQUESTS = 80  # between the healthy phase and the failure, so that it has writes to lose at any rate
 Step = Mapping[str, Any]  # a line of a schedule with a `fault`, and a `for` in seconds
 Need = Callable[[Layout], str]  # returns why a system cannot have the failure, or ""
 FIRST_FAILURE, SEQUEL = "first", "sequel"  # the names of the step that holds a row's state, and of the one whose beginning releases it
@@ -107,7 +107,7 @@ class Failure:
 
     def design(self, layout: Layout, rate: float) -> Design:
         """Return the failure as this system has it, under a load of `rate` requests a second."""
-        opening_s = max(MIN_OPENING_S, OPENING_REQUESTS / rate)
+        opening_s = OPENING_REQUESTS / rate
         steps, needs = self.steps(layout), self.needs
         if self.starts_from is not None:
             steps, needs = self.starts_from.precede(steps, layout), (*self.starts_from.needs, *needs)

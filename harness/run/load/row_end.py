@@ -41,7 +41,8 @@ class RowEnd:
         healed_ns = self._events.log.phase_starts.get("recover")
         if healed_ns is None or self._system.active_faults.faults:  # a fault that could not be healed excuses both
             return
-        if await self._await_one_primary(healed_ns):  # otherwise the replicas differ for that reason
+        # The waits since the failure's end count towards the time to step down, so that a row does not sit through them in series.
+        if await self._await_one_primary(self._system.active_faults.last_lift_ns or healed_ns):  # else the replicas differ anyway
             await self._await_equal_replicas(healed_ns, unrecovered)
 
     async def _await_one_primary(self, healed_ns: int) -> bool:

@@ -23,10 +23,12 @@ def choose_settle_s(setup: Setup) -> float:
 
 def choose_least_settle_s(setup: Setup) -> float:
     """Return for how long the system settles even if it shows that it has recovered."""
-    # A database whose reads repair nothing catches up only by replication, which its `in_sync` sees.
-    if setup.plan.failure and setup.target.passive_reads and is_built_in(setup.target) and setup.application is None:
+    target = setup.target
+    # A database whose reads repair nothing catches up only by replication, which its `in_sync` sees. Another may be ready only then.
+    shows_catch_up = is_built_in(target) and (target.passive_reads or target.is_current_when_ready)
+    if setup.plan.failure and shows_catch_up and setup.application is None:
         return MIN_SINGLE_FAILURE_SETTLE_S
-    return max(MIN_SETTLE_S, setup.target.settle_s)
+    return max(MIN_SETTLE_S, target.settle_s)
 
 
 def is_row_on_whole_system(plan: Plan) -> bool:

@@ -76,9 +76,11 @@ class Settling:
     async def watch(self) -> None:
         """Look for the evidence that ends the part under load. Run this beside the load."""
         while self._least_s < self._limit_s and not self._has_evidence:
-            await asyncio.sleep(CHECK_EVERY_S)
-            if self._get_elapsed_s() >= self._least_s * (1 - QUIET_SHARE):
+            left_s = self._least_s * (1 - QUIET_SHARE) - self._get_elapsed_s()
+            if left_s < MIN_STEP_S:
                 self._has_evidence = await self._check_settled()
+                left_s = CHECK_EVERY_S
+            await asyncio.sleep(min(left_s, CHECK_EVERY_S))
 
     def prolong_load(self) -> gen.Generator | None:
         """Return a short sleep, or None once the load may end. As a generator, this function lasts for the part under load."""

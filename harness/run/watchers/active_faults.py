@@ -38,6 +38,7 @@ class ActiveFaults:
     def __init__(self) -> None:
         self.faults: dict[int, ActiveFault] = {}
         self.last_injection_ns: int | None = None  # when the latest one was invoked
+        self.last_lift_ns: int | None = None  # when the latest one was lifted
         self.returning: set[str] = set()  # nodes that were silenced, and have not rejoined since
         self._invoked: dict[int | str, int] = {}  # process -> the index of its pending injection
 
@@ -58,7 +59,7 @@ class ActiveFaults:
     def observe(self, op: Op) -> list[ActiveFault]:
         """Take note of a nemesis op, and return the faults that it lifted."""
         if op.f == "heal":
-            return [] if op.type == INVOKE else self._lift(op.value["of"])
+            return [] if op.type == INVOKE else self._lift(op.value["of"], op.time)
         if op.type == INVOKE:
             self._invoked[op.process] = op.index
             self.last_injection_ns = op.time
@@ -74,10 +75,13 @@ class ActiveFaults:
         self.faults[index] = fault
         if fault.silences:
             self.returning |= fault.affected
-        return self._lift(index) if op.value.get("over") else []
+        return self._lift(index, op.time) if op.value.get("over") else []
 
-    def _lift(self, healed: int | str) -> list[ActiveFault]:
-        return [self.faults.pop(index) for index in list(self.faults) if healed in (index, "all")]
+    def _lift(self, healed: int | str, time_ns: int) -> list[ActiveFault]:
+        lifted = [self.faults.pop(index) for index in list(self.faults) if healed in (index, "all")]
+        if lifted:
+            self.last_lift_ns = time_ns
+        return lifted
 
 
 def _find_affected_servers(injection: Op) -> frozenset[str]:
