@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.row_verdict import Try, judge_row
 from splitbrain.harness.core.decisions.overload import measure_overload_s
 from splitbrain.harness.core.events.exits import UnexpectedExit
-from splitbrain.harness.core.events.run import Stalled
+from splitbrain.harness.core.events.run import Stalled, Started
 from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part
@@ -25,8 +25,11 @@ OVER_A_LIMIT = "the load of other rows may have pushed it over your limit"
 NO_VERDICT = "its run had no verdict"
 
 
-def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord) -> str:
-    """Return why the row must be played again, or "". `folder` is that of the assessment."""
+def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord, company_since_ns: int = 0) -> str:
+    """Return why the row must be played again, or "". `folder` is that of the assessment.
+
+    Until the wall clock showed `company_since_ns`, the row was alone. An overload that was over by then would recur.
+    """
     if attempt.failed_run is not None:  # it leaves no rulings, so a second try would hide that a node has exited in it
         events = read_events(attempt.failed_run.folder / "events.jsonl")
         return "" if events.has(UnexpectedExit) else NO_VERDICT
@@ -34,7 +37,7 @@ def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord
         return ""
     played = Try(attempt.part, attempt.results, record.is_cache(attempt.part.service), record.accepted)
     row = judge_row(played).row
-    why = OVERLOADED if _was_overloaded(folder / attempt.part.folder, row) else OVER_A_LIMIT
+    why = OVERLOADED if _was_overloaded(folder / attempt.part.folder, row, company_since_ns) else OVER_A_LIMIT
     failing = _list_failing(row)
     is_any_excused = failing != _list_failing(judge_row(played._replace(part=mark_first_try(attempt.part, why))).row)
     if failing:  # without an excuse, a second try could be luckier, but would not undo what was seen
@@ -47,13 +50,14 @@ def mark_first_try(part: Part, why: str) -> Part:
     return replace(part, not_played="", is_missing=False, set_aside=why, was_overloaded=why == OVERLOADED)
 
 
-def _was_overloaded(run: Path, row: AssessedRow) -> bool:
+def _was_overloaded(run: Path, row: AssessedRow, since_wall_ns: int) -> bool:
     events = read_events(run / "events.jsonl")
-    end_ns = math.inf
+    started = events.first(Started)
+    start_ns, end_ns = since_wall_ns - started.wall_ns if started is not None and started.wall_ns else 0, math.inf
     if row.valid is True:  # its figures are complete once the system has recovered
         end_ns = events.phase_starts.get("settle", math.inf)
-    stalls_ns = [stall.time - stall.since for stall in events.select(Stalled) if stall.since < end_ns]
-    return bool(measure_overload_s(events, end_ns=end_ns)) or max(stalls_ns, default=0) >= MAX_STALL_NS
+    stalls_ns = [stall.time - stall.since for stall in events.select(Stalled) if start_ns < stall.time and stall.since < end_ns]
+    return bool(measure_overload_s(events, start_ns, end_ns)) or max(stalls_ns, default=0) >= MAX_STALL_NS
 
 
 def _list_failing(row: AssessedRow) -> list[str]:

@@ -189,8 +189,7 @@ class Assessment:
         from splitbrain.harness.experiments.assessment.lane import Brief
         from splitbrain.harness.experiments.assessment.side_by_side import SideBySide  # it loads Docker's SDK
 
-        most = room.copies + 1 if room.has_spare else room.copies
-        logbook.say(f"playing up to {most} rows at once, each on its own copy; {ONE_AT_A_TIME}")
+        logbook.say(f"playing up to {room.copies} rows at once, each on its own copy; {ONE_AT_A_TIME}")
         lanes = SideBySide(Brief(self._stage, logbook.folder, risks), logbook, room, player.unfit)
         lanes.play()
         player.take_back(lanes.unfit)

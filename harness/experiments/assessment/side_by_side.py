@@ -7,6 +7,7 @@ broken off. A loss or a crash that such a first try has seen still counts.
 from __future__ import annotations
 
 import contextlib
+import math
 import signal
 import time
 from collections.abc import Iterator
@@ -18,12 +19,13 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
+from splitbrain.harness.core.events.recovery import Rejoining
 from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
-from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.experiments.assessment import lane_leftovers
 from splitbrain.harness.experiments.assessment.disturbance import OVERLOADED, explain_disturbance
+from splitbrain.harness.experiments.assessment.headroom import SHOWN_AFTER_S, Headroom
 from splitbrain.harness.experiments.assessment.lane import (
     Begun,
     Brief,
@@ -39,12 +41,11 @@ from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs, restarts_project
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
-from splitbrain.harness.experiments.assessment.room import Room, SharedLoad, StartLoad
-from splitbrain.harness.experiments.search.capacity import TARGET_BUSY
+from splitbrain.harness.experiments.assessment.room import Room, WorkMeter
 from splitbrain.harness.store.assessment import Part
+from splitbrain.harness.store.events import read_events
 
 TICK_S = 0.5
-ROW_GAP_S = 3.0  # by then a row has attached, and its load runs
 BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
 
@@ -57,19 +58,23 @@ class LaneState:
     row          the one that it plays, as it was before that
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
-    had_company  another lane was at work during that row
+    company_ns   the wall clock when another lane was first at work during that row
+    peak_at      the time.monotonic() at which the peak of its start or row has begun; infinity while that is yet to come
+    work_s       that of `Headroom` when it was started
     unfit        why its copy suits only the rows that start from a failover
     """
 
     lane: Lane
     started: str
     is_borrowed: bool
+    work_s: float
+    peak_at: float
     is_ready: bool = False
     is_leaving: bool = False
     row: Part | None = None
     last_row: Part | None = None
     folder: str = ""
-    had_company: bool = False
+    company_ns: int | None = None
     unfit: Unfit | None = None
 
     @property
@@ -77,20 +82,24 @@ class LaneState:
         """Whether it neither plays a row, nor starts or removes its copy."""
         return self.is_ready and self.row is None and not self.is_leaving
 
+    @property
+    def is_starting(self) -> bool:
+        """Whether it starts a copy."""
+        return not self.is_ready and not self.is_borrowed and not self.is_leaving
+
 
 class SideBySide:
     """One period with as many lanes as there is room for. `unfit` describes the command's own copy, before and afterwards."""
 
     def __init__(self, brief: Brief, logbook: Logbook, room: Room, unfit: Unfit | None) -> None:
-        self._brief, self._logbook, self._room = brief, logbook, room
-        self._copies, self._may_grow = room.copies, room.has_spare
+        self._brief, self._logbook, self._copies = brief, logbook, room.copies
         self.unfit = unfit
         self._states: list[LaneState] = []
         self._taken: set[tuple[str, str]] = set()  # the rows that no lane is to get, by service and failure
         self._may_start = True
         self._interruptions = 0
-        self._meter, self._measured_at, self._load = CpuMeter(), time.monotonic(), SharedLoad()
-        self._start_load, self._row_began_at = StartLoad(room.row_busy), 0.0
+        self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_work_s)
+        self._measured_at = time.monotonic()
 
     def play(self) -> None:
         """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
@@ -131,34 +140,47 @@ class SideBySide:
     def _list_staying(self) -> list[LaneState]:
         return [state for state in self._states if not state.is_leaving]
 
-    def _list_playing(self) -> list[Part]:
-        return [state.row for state in self._states if state.row is not None]
+    def _is_copy_starting(self) -> bool:
+        return any(state.is_starting for state in self._states)
 
     def _has_room_for(self, is_start: bool) -> bool:
         """Return whether a further start, or else a further row, fits beside what is going on."""
-        are_starts = [is_start, *map(restarts_project, self._list_playing()), *([True] if self._is_copy_starting() else [])]
-        return self._start_load.allows(are_starts.count(True), are_starts.count(False))
-
-    def _is_copy_starting(self) -> bool:
-        return any(not state.is_ready and not state.is_borrowed for state in self._list_staying())
+        working = [state for state in self._states if state.is_starting or state.row is not None]
+        unseen = [state for state in working if time.monotonic() - state.peak_at < SHOWN_AFTER_S]
+        are_starts = [is_start, *(state.row is None or restarts_project(state.row) for state in unseen)]
+        return not working or self._headroom.allows(are_starts.count(True), are_starts.count(False))
 
     def _steer(self) -> None:
-        """Start another lane if there is room, and give each its next order. On a small machine, starts and rows take turns."""
+        """Start another lane if there is room, and give each its next order."""
         if self._interruptions:
             for state in self._states:
                 state.lane.interrupt(self._interruptions)
             return
-        is_calm = self._check_calm() or not self._list_playing()
-        if self._is_lane_wanted() and is_calm and self._has_room_for(is_start=True):
+        self._measure_load()
+        # Only a row can be disturbed. Beside other starts, a start needs just enough room to get on.
+        if self._is_lane_wanted() and self._has_room_for(is_start=any(state.row is not None for state in self._states)):
             self._start_lane(is_borrowed=False)
         for state in self._list_staying():
-            if state.is_ready and state.row is None:
+            if state.is_idle:
                 self._employ(state)
-            elif not state.is_ready and not state.is_borrowed and not self._list_open_rows():  # its copy would come too late
+            elif state.is_starting and not self._list_open_rows():  # its copy would come too late
                 state.is_leaving = True
                 state.lane.interrupt()
         for state in self._states:
-            state.had_company |= any(other is not state and not other.is_idle for other in self._states)
+            if state.company_ns is None and any(other is not state and not other.is_idle for other in self._states):
+                state.company_ns = time.time_ns()
+
+    def _measure_load(self) -> None:
+        if time.monotonic() - self._measured_at < TICK_S:  # the kernel counts too coarsely for less
+            return
+        self._measured_at = time.monotonic()
+        self._headroom.add(*self._meter.measure())
+        for state in self._states:
+            if state.peak_at == math.inf and state.folder and self._has_restarted(state.folder):
+                state.peak_at = time.monotonic()
+
+    def _has_restarted(self, run: str) -> bool:
+        return read_events(self._logbook.folder / run / "events.jsonl").has(Rejoining)
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
@@ -170,52 +192,28 @@ class SideBySide:
             state.is_leaving = True
             state.lane.send(None)
             return
-        rows = [row for row in rows if self._has_room_for(restarts_project(row))]
-        if not rows or self._is_too_early_for_row():
+        if self._is_copy_starting() and self._is_lane_wanted():  # a row would keep the next start from having room
             return
-        self._row_began_at = time.monotonic()
-        is_copy_starting = self._is_lane_wanted() or self._is_copy_starting()
-        state.row = state.last_row = choose_row_of_lane(rows, state.last_row, is_copy_starting)
-        state.folder, state.had_company = "", False
-        self._taken.add((state.row.service, state.row.failure))
-        self._logbook.begin_row(state.row)
-        state.lane.send(Attempt.begin(state.row, self._logbook.warned))
-
-    def _is_too_early_for_row(self) -> bool:
-        """Rows that begin together have their peaks together. So the next one waits until the load of the last has shown."""
-        if not self._room.row_busy or not self._list_playing():
-            return False
-        return time.monotonic() - self._row_began_at < ROW_GAP_S or not self._load.has_headroom(self._room.row_busy)
-
-    def _check_calm(self) -> bool:
-        """Return whether the CPU has had room for a start since the last call. Whoever gives --jobs has decided that."""
-        load, since = self._meter.measure(), self._measured_at
-        self._measured_at = time.monotonic()
-        if self._brief.stage.request.jobs is not None:
-            return True
-        if load is None:
-            return False
-        busy = max(load.busy, load.of_quota)
-        seconds, playing, is_starting = self._measured_at - since, len(self._list_playing()), self._is_copy_starting()
-        if playing:
-            self._load.add(seconds, busy, playing + is_starting)
-        if is_starting:
-            self._start_load.add(seconds, busy, is_alone=not playing)
-        return busy <= TARGET_BUSY
-
-    def _revise_copies(self) -> None:
-        """Allow one copy more than the first row has suggested, once the load leaves room for it, and until that has proved wrong."""
-        if self._may_grow and self._load.fits(self._copies + 1):
-            self._copies, self._may_grow = self._copies + 1, False
-        elif self._copies > self._room.copies and self._load.is_crowded():
-            self._copies = self._room.copies
+        if not (rows := [row for row in rows if self._has_room_for(restarts_project(row))]):
+            return
+        row = choose_row_of_lane(rows, state.last_row, self._is_lane_wanted() or self._is_copy_starting())
+        state.row = state.last_row = row
+        state.folder, state.company_ns = "", None
+        state.peak_at = math.inf if restarts_project(row) else time.monotonic()
+        self._taken.add((row.service, row.failure))
+        self._logbook.begin_row(row)
+        state.lane.send(Attempt.begin(row, self._logbook.warned))
 
     def _is_lane_wanted(self) -> bool:
-        """A start is the heaviest load, and the user's set-up command may not bear a twin. So there is one at a time."""
         staying = self._list_staying()
-        if self._interruptions or not self._may_start or not all(state.is_ready for state in staying):
+        if self._interruptions or not self._may_start:
             return False
-        return len(staying) < self._copies and len(self._list_open_rows()) > sum(state.is_idle for state in staying)
+        if self._brief.stage.request.plan.set_up and self._is_copy_starting():  # the user's command may not bear a twin
+            return False
+        without_row = sum(state.row is None for state in staying)
+        if without_row and not self._headroom.is_copy_due(len(staying)):
+            return False
+        return len(staying) < self._copies and len(self._list_open_rows()) > without_row
 
     def _start_lane(self, is_borrowed: bool) -> None:
         work = partial(work_on_borrowed_copy, self._brief, self.unfit) if is_borrowed else partial(work_on_own_copy, self._brief)
@@ -224,7 +222,8 @@ class SideBySide:
         except OSError as error:
             self._stop_starting(f"no process could be started: {error.strerror}")
             return
-        self._states.append(LaneState(lane, lane_leftovers.identify_process(lane.pid), is_borrowed))
+        started = lane_leftovers.identify_process(lane.pid)
+        self._states.append(LaneState(lane, started, is_borrowed, self._headroom.work_s, peak_at=time.monotonic()))
 
     def _stop_starting(self, why: str) -> None:
         if self._may_start:
@@ -244,7 +243,7 @@ class SideBySide:
             case Ready():
                 state.is_ready = True
                 if not state.is_borrowed:
-                    self._start_load.end_start()
+                    self._headroom.note_start(self._headroom.work_s - state.work_s)
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)
@@ -258,13 +257,12 @@ class SideBySide:
         logbook, row = self._logbook, state.row
         assert row is not None
         state.row = None
-        why = explain_disturbance(attempt, logbook.folder, logbook.record) if state.had_company else ""
+        why = "" if state.company_ns is None else explain_disturbance(attempt, logbook.folder, logbook.record, state.company_ns)
         if why:
             logbook.set_aside(row, attempt, why)
             if why == OVERLOADED:
-                self._copies, self._may_grow = max(1, self._copies - 1), False
+                self._copies = max(1, self._copies - 1)
             return
-        self._revise_copies()
         logbook.enter(attempt)
         if attempt.part.not_played != NOT_REACHED:
             logbook.conclude_row(attempt.part)

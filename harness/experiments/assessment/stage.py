@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 from contextlib import ExitStack
 
@@ -35,6 +36,7 @@ class Stage:
 
     def __init__(self, request: Request, facts: Facts, resources: ExitStack, baseline: Baseline) -> None:
         self.request, self._resources, self.baseline = request, resources, baseline
+        self.start_work_s = math.prod(baseline.cpu.measure())  # as `Headroom` takes it
         self._adopt_project(facts)
 
     def _adopt_project(self, facts: Facts) -> None:

@@ -85,7 +85,6 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setattr(run_command, "_write_page", lambda folder: None)
     monkeypatch.setattr(stage, "HEALTH_WAIT_S", 0.0)
     monkeypatch.setattr(room, "MIN_MEASURED_S", float("inf"))  # one row at a time, however long one takes
-    monkeypatch.setattr(room, "RECENT_S", float("inf"))  # and no further copy, however idle the machine is
     yield project
     assert project.started == project.removed
 

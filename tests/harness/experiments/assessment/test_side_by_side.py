@@ -338,7 +338,7 @@ def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, monkeypat
 @pytest.mark.costly
 def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
     lanes.start_twin, lanes.company, began = hang, 0, time.monotonic()
-    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) == 2)}
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) >= 2)}
     assert main(["run", *THREE]) == 0
     assert time.monotonic() - began < 50 and not read_journal("orphan")
 
@@ -429,57 +429,9 @@ def test_what_forces_one_row_at_a_time(lanes, monkeypatch, capfd, words, subnet,
 @pytest.mark.parametrize("is_measurable", [True, False])
 def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monkeypatch, is_measurable):
     monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 2)
-    monkeypatch.setattr(side_by_side.SideBySide, "_check_calm", lambda _: True)
     monkeypatch.setattr(copy_series, "is_engine_measurable", lambda: is_measurable)
     assert main(["run", *COPY, *ALONE]) == 0
     assert len(read_journal("copy")) == (2 if is_measurable else 1)
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(
-    ("fits", "free_gb", "events", "copies"), [(True, 64, [], 3), (False, 64, [], 2), (True, 1, [], 2), (True, 64, [OVERLOAD], 2)]
-)
-def test_one_more_copy_is_added_if_the_later_rows_leave_room(lanes, monkeypatch, fits, free_gb, events, copies):
-    monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 2)
-    monkeypatch.setattr(room, "list_shared_free_memory", lambda: [free_gb * GB])
-    monkeypatch.setattr(room.SharedLoad, "fits", lambda *_: fits)
-    monkeypatch.setattr(side_by_side.SideBySide, "_check_calm", lambda _: True)
-    monkeypatch.setattr(copy_series, "is_engine_measurable", lambda: True)
-    lanes.events = dict.fromkeys(ROWS[1:3], events)  # either of these two rows may end first
-    lanes.company = 4 if not events else 3
-    lanes.during = dict.fromkeys(ROWS[3:], lambda: await_condition(lambda: len(read_journal("copy")) >= copies))
-    lanes.during[ROWS[1]] = lambda: await_condition(lambda: len(read_journal("copy")) >= copies)
-    assert main(["run", *COPY, *ALONE]) == 0
-    assert len(read_journal("copy")) == copies
-
-
-def test_the_added_copy_is_given_up_for_good_once_the_machine_is_crowded(monkeypatch):
-    period = side_by_side.SideBySide(None, None, room.Room(2, has_spare=True), None)
-    monkeypatch.setattr(room.SharedLoad, "fits", lambda *_: True)
-    allowed = []
-    for is_crowded in (False, False, True, True, False):
-        monkeypatch.setattr(room.SharedLoad, "is_crowded", lambda _, answer=is_crowded: answer)
-        period._revise_copies()
-        allowed.append(period._copies)
-    assert allowed == [3, 3, 2, 2, 2]
-
-
-@pytest.mark.parametrize(
-    ("periods", "fits"),
-    [
-        ([(20, 0.5)], True),
-        ([(20, 0.6)], False),
-        ([(5, 0.1)], False),  # too short to tell
-        ([(30, 0.8), (20, 0.3)], False),  # both rows only wait for a failover
-        ([(100, 0.2), (10, 0.7)], False),  # a long wait has ended
-    ],
-)
-def test_when_the_load_of_two_copies_leaves_room_for_a_third(periods, fits):
-    load = room.SharedLoad()
-    for seconds, busy in periods:
-        for _ in range(seconds):
-            load.add(1.0, busy, 2)
-    assert load.fits(3) == fits
 
 
 @pytest.mark.costly
@@ -516,35 +468,23 @@ def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
     assert [group for group in groups if "power-cut" in group] == [{"power-cut"}]
 
 
-@pytest.mark.parametrize(
-    ("cores", "loads", "rows"),
-    [(2, [], 0), (16, [], 3), (2, [0.4] * 10, 2), (2, [0.1] * 20 + [0.9] * 8 + [0.1] * 20, 0), (2, [0.8] * 4, 2)],
-)
-def test_how_many_rows_fit_beside_a_start(monkeypatch, cores, loads, rows):
-    monkeypatch.setattr(os, "cpu_count", lambda: cores)
-    load = room.StartLoad(row_busy=0.2)
-    for busy in loads:
-        load.add(1.0, busy)
-    load.end_start()
-    assert load.allows(1, rows) and not load.allows(1, rows + 1)
+@pytest.mark.costly
+def test_a_restart_of_the_project_keeps_its_room_only_until_its_nodes_are_started(lanes, monkeypatch):
+    def cut_power():
+        time.sleep(0.3)
+        before = len(read_journal("run"))
+        (run,) = Path().glob("store/2*/parts/*power-cut*")
+        (run / "events.jsonl").write_text(json.dumps({"time": SECOND, "event": "rejoining", "nodes": ["n1"], "of": 1}) + "\n")
+        await_condition(lambda: len(read_journal("run")) > before)
+        record("restart", last=read_journal("run")[before - 1]["failure"])
 
-
-@pytest.mark.parametrize(("since_s", "busy", "begins"), [(1, 0.1, False), (5, 0.5, True), (5, 0.7, False)])
-def test_a_row_begins_beside_another_once_its_load_has_shown_and_leaves_room(monkeypatch, since_s, busy, begins):
-    period = side_by_side.SideBySide(None, None, room.Room(3, row_busy=0.25), None)
-    monkeypatch.setattr(period, "_list_playing", lambda: [Part("db", "primary-kill", "")])
-    period._row_began_at = time.monotonic() - since_s
-    for share in [0.0] * 6 + [busy] * 4:
-        period._load.add(1.0, share, 1)
-    assert period._is_too_early_for_row() != begins
-
-
-def test_only_the_recent_load_makes_the_machine_crowded():
-    load = room.SharedLoad()
-    for busy, is_crowded in ((0.1, False), (0.9, True), (0.8, False)):
-        for _ in range(12):
-            load.add(1.0, busy, 3)
-        assert load.is_crowded() == is_crowded
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.6))
+    monkeypatch.setattr(room.WorkMeter, "measure", lambda _: (1.0, 0.0))
+    monkeypatch.setattr(side_by_side, "SHOWN_AFTER_S", 0.05)
+    monkeypatch.setattr(side_by_side, "choose_row_of_lane", lambda rows, *_: max(rows, key=order.restarts_project))
+    lanes.company, lanes.during = 0, {"power-cut": cut_power}
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert [entry["last"] for entry in read_journal("restart")] == ["power-cut"]
 
 
 def test_a_running_project_gets_one_row_at_a_time_on_any_machine(project, monkeypatch):
@@ -560,7 +500,7 @@ def test_jobs_that_make_no_sense_are_refused_before_any_start(project, words):
 
 @pytest.mark.parametrize(
     ("busy", "before_gb", "now_gb", "copies"),
-    [(0.05, 24, 23, 4), (0.25, 24, 23, 3), (0.4, 24, 23, 2), (0.5, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
+    [(0.05, 24, 23, 4), (0.5, 24, 23, 4), (0.95, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
 )
 def test_how_many_copies_fit(busy, before_gb, now_gb, copies):
     assert room.count_fitting_copies(busy, [64 * GB, before_gb * GB], [63 * GB, now_gb * GB]) == copies
