@@ -3,7 +3,8 @@
 Breaks        quorums that count removed members, configuration changes under load, leaders that remove themselves, new members without
               data, removed nodes that still answer.
 Kinds         `target` selects the node; at least `least` members remain. On a copy of a Compose project, `how` can also remove it for good,
-              or add another container of its service.
+              or add another container of its service. Or it replaces all selected nodes as Swarm replaces tasks, however few remain:
+              "reschedule" kills them, and empties `data`; "stop-first" and "start-first" are the two orders of an update.
 Mechanism     the target's own membership API, sent to a remaining member; then SIGKILL. To join, the node is announced, its data removed,
               and it is started. On a copy it gets a new container; a system whose API is unknown is not told of the change.
 Proof         the members that answer agree on who is a member; that also decides calls with an unknown outcome. Exercised: the node was
@@ -26,22 +27,27 @@ from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.nemesis.fault import Fault, Outcome, Running, View
+from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.container_membership import ContainerMembership, get_container_membership
 from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
+from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.records.conditions import FaultCondition, Progress
+from splitbrain.harness.core.records.hosts import RESCHEDULE, START_FIRST, STOP_FIRST
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.nemeses.schedule.random_values import alternatives
 from splitbrain.nemeses.shared.container_change import ContainerChange
 from splitbrain.nemeses.shared.node_by_node import PROMISED
+from splitbrain.nemeses.shared.task_change import MAX_START_S, TASK_CHANGES, TaskChange
 
 QUERY_TIMEOUT_S, POLL_INTERVAL_S = 1.5, 0.2
 RESOLVE_S, JOIN_S = 8.0, 30.0  # timeouts: for the members to agree on a change, and for a node to join and serve
@@ -58,7 +64,11 @@ class Membership(Fault):
     title: ClassVar[str] = "a node leaves the cluster, and joins again as a new member without data"
     options: ClassVar = {
         "least": Option(2, "minimum number of members that remain", bounds=(1, 1e6)),
-        "how": Option("replace", "replace the node by an empty one; on a copy also remove it, or add one", ("replace", "remove", "add")),
+        "how": Option(
+            "replace",
+            "replace the node by an empty one; on a copy also remove it, add one, or give it a new container as Swarm would",
+            ("replace", "remove", "add", *TASK_CHANGES),
+        ),
         "data": Option("", "on a copy: the paths of the volumes that a new node has empty, separated by commas; by default its own"),
         "promised": PROMISED,
     }
@@ -67,12 +77,31 @@ class Membership(Fault):
         self._lock = asyncio.Lock()
         self._new_members: set[str] = set()  # nodes that were removed, and have not been seen with all data since
 
+    def get_impact(self, params: Mapping[str, Any]) -> Impact | None:
+        """Return the impact. An update keeps the data, unless `data` names some."""
+        how = params.get("how")
+        if how not in TASK_CHANGES:
+            return self.impact
+        is_emptied = how == RESCHEDULE or (how == STOP_FIRST and bool(params.get("data")))
+        return Impact(state="" if how == START_FIRST else "down", crashes=True, disk="removed" if is_emptied else "")
+
+    def needs(self, params: Mapping[str, Any]) -> Sequence[str]:
+        """Return that the run's clients must follow a container that starts beside its predecessor."""
+        return [MOVING_ADDRESSES] if START_FIRST in alternatives(params.get("how")) else []
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the longest that an update may take."""
+        return MAX_START_S + MAX_GRACE_S if params.get("how") in (STOP_FIRST, START_FIRST) else 0.0
+
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, sometimes the primary, so that the leader removes itself."""
         return rng.choice(["one", "one", "primary-or-one"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Remove one of the selected nodes, or add one like it."""
+        if params.get("how") in TASK_CHANGES:
+            async with self._lock:
+                return await TaskChange(plane, token, targets, params, view).make()
         if view.running is not None and view.running.cluster.editor is not None:
             async with self._lock:
                 return await self._change_copy(

@@ -29,6 +29,8 @@ from functools import partial
 from random import Random
 from typing import Any, ClassVar
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.backends.crash_states import describe_state
 from splitbrain.harness.clusters.install.volumes import NO_AUTO_FLUSH
 from splitbrain.harness.core.nemesis.fault import Fault, Outcome, View
@@ -62,6 +64,7 @@ class Power(Fault):
         "seed": Option(0, "selects the parts that survive; 0 uses the run's seed", bounds=(0, MAX_SEED)),
         "hold_syncs": Option(None, "how long the nodes' syncs hang before the cut", bounds=STALL_BOUNDS_S, is_time=True),
         "host": Option(False, "on a copy, also kill all other containers, and leave their start to the restart policies"),
+        "only": Option("", "with `host`: the names of the containers on that host, separated by commas; by default all"),
     }
     extra_heal_s: ClassVar[float] = MAX_BOOT_S + MAX_MANUAL_START_S
 
@@ -82,7 +85,7 @@ class Power(Fault):
         if request["unsynced"] not in ("lost", "data"):
             request |= {name: params[name] for name in ("part", "writes", "focus") if name in params}  # a sweep names the state
             request |= {"journal": "written", "seed": params.get("seed") or view.rng.randint(1, MAX_SEED)}
-        host_cut = await _prepare_host_cut(plane, token, view) if params.get("host") else None
+        host_cut = await _prepare_host_cut(plane, token, view, params.get("only", "")) if params.get("host") else None
         cut = partial(plane.disk, token, targets, power=request)
         evidence = await crash_stalled(plane, token, targets, view, "syncs", params.get("hold_syncs") or 0, cut)
         for report in evidence.get("nodes", {}).values():
@@ -111,12 +114,15 @@ class Power(Fault):
         return outcome
 
 
-async def _prepare_host_cut(plane: FaultPlane, token: str, view: View) -> HostPowerCut | None:
+async def _prepare_host_cut(plane: FaultPlane, token: str, view: View, only: str) -> HostPowerCut | None:
     """Return None unless the nodes are part of a project whose host can be restarted."""
     restarter = view.cluster.restarter if view.cluster is not None else None
     mechanism = (await plane.mechanisms()).get(HOST_RESTART_EFFECT)
     if restarter is None or view.running is None or mechanism is None or not mechanism.works:
         return None
-    host_cut = HostPowerCut(token, restarter, view.running, await restarter.describe_host())
+    host = await restarter.describe_host()
+    if names := [name.strip() for name in only.split(",") if name.strip()]:
+        host = replace(host, containers={name: container for name, container in host.containers.items() if name in names})
+    host_cut = HostPowerCut(token, restarter, view.running, host)
     await host_cut.note_state()
     return host_cut

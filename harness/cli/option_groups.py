@@ -37,6 +37,8 @@ class ProjectOptions(OptionGroup):
     profile: shared.Profiles = []
     without: shared.Without = []
     set_up: shared.SetUp = ""
+    read_as: shared.ReadAs = ""
+    hosts: shared.Hosts = 0
 
 
 class ContainerOptions(OptionGroup):

@@ -74,6 +74,8 @@ ProjectDirectory = Annotated[str, value("DIR", "Folder of .env and of relative p
 Profiles = Annotated[list[str], value("A,B", "Enable these Compose profiles.", group=COPY)]
 Without = Annotated[list[str], value("A,B", "Leave these services out of the copy.", group=COPY)]
 SetUp = Annotated[str, value("COMMAND", "Shell command that forms the cluster; `docker compose` in it means the copy.", group=COPY)]
+ReadAs = Annotated[str, value("stack|compose", "Whether Swarm or Compose runs the file (default: by its settings).", group=COPY)]
+Hosts = Annotated[int, value("N", "Number of Docker hosts (default for a stack: several).", group=COPY, show_default=False)]
 Services = Annotated[list[str], value("A,B", "Only these Compose services, or these workloads or pods. Faults can hit each.", group=ATTACH)]
 Via = Annotated[str, value("SERVICE[:PORT]", "Proxy or floating address for the load, or none.", group=ATTACH)]
 Labels = Annotated[

@@ -9,6 +9,7 @@ from splitbrain.harness.core.decisions.node_roles import Topology
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.records.fronts import ProxyContainer
+from splitbrain.harness.core.records.hosts import HostLayout
 
 
 class Admission(msgspec.Struct, frozen=True):
@@ -35,6 +36,7 @@ class Admission(msgspec.Struct, frozen=True):
     odd_members         the containers of a copy's members that are set up differently from the others
     coordination        that of the survey, with the names of containers
     proxies             the containers of a copy through which a trial has reached the system
+    hosts               how the system of a copy lies on the hosts that its files name
     untraced            how a start under the tracer has failed, so that this run does without it
     has_chores          the servers are to do their background work once, before the load
     """
@@ -62,3 +64,4 @@ class Admission(msgspec.Struct, frozen=True):
     has_chores: bool = False
     odd_members: tuple[str, ...] = ()
     proxies: tuple[ProxyContainer, ...] = ()
+    hosts: HostLayout = HostLayout()

@@ -26,6 +26,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.records.hosts import COMPOSE, STACK
 from splitbrain.harness.core.secrets.masking import mask_command
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.compose_option import add_override_file, format_project, join_compose_files, split_compose_files
@@ -38,6 +39,7 @@ from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.store.trust import get_recorded_paths, is_own_file, is_run_folder
 
 ID_LINE = "# plan "  # begins a stored plan; a random number follows, so that equal plans of different projects have different records
+MAX_HOSTS = 1000
 PROGRAM_OPTIONS = ("bin", "client", "store", "python")  # options of targets that name a program
 
 
@@ -121,6 +123,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
     apply: str = ""  # an override that the copy starts without; the row `apply` applies it
     tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place
+    read_as: str = ""  # this and the next are those of `CopySource`
+    hosts: int = 0
     is_rate_given: bool = False  # by the user, so the verdict says if it was missed
 
     @property
@@ -164,7 +168,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     @property
     def copy_source(self) -> CopySource:
         files, profiles, without, env_files = map(tuple, (self.compose_files, self.profile, self.without, self.env_file))
-        return CopySource(files, profiles, without, self.set_up, env_files, self.project_directory, self.apply)
+        return CopySource(files, profiles, without, self.set_up, env_files, self.project_directory, self.apply, self.read_as, self.hosts)
 
     def after_change(self) -> Plan:
         """Return the plan for the project that has the override of `apply` from its start."""
@@ -187,6 +191,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
             "--project-directory": self.project_directory and os.path.relpath(self.project_directory),
             "--profile": ",".join(self.profile),
             "--without": ",".join(self.without),
+            "--read-as": self.read_as,
+            "--hosts": str(self.hosts or ""),
             "--set-up": mask_command(self.set_up),  # they are printed and stored
             "--apply": self.apply and os.path.relpath(self.apply),
         }
@@ -235,6 +241,10 @@ def check_attach(plan: Plan) -> None:
     for option, value in plan.compose_options.items():
         if value and option != "--compose" and not plan.compose_files:
             raise UsageError(f"{option} applies only to a copy", way_out="name the Compose file: --compose compose.yaml")
+    if plan.read_as not in ("", STACK, COMPOSE):
+        raise UsageError(f"--read-as {plan.read_as} is no kind of file", way_out=f"give {STACK} or {COMPOSE}")
+    if not 0 <= plan.hosts <= MAX_HOSTS:
+        raise UsageError(f"--hosts {plan.hosts} is not a number of hosts", way_out=f"give one from 1 to {MAX_HOSTS}")
     selectors = {"--compose": compose, "--label": plan.label, "--containers": plan.containers, "a URL": plan.urls}
     given = [option for option, value in selectors.items() if value]
     if len(given) > 1:

@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSp
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.records.hosts import Hosting, Placement
 from splitbrain.harness.core.records.restarts import NO_POLICY
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
@@ -87,8 +88,12 @@ class Copies:
         change = PendingChange(Path(source.change).name, source.change) if source.change else None
         with tempfile.TemporaryDirectory(prefix="simulation-") as folder:
             file = Path(shutil.copy(source.files[0], folder))
-            save_world(World(store), file.with_name(WORLD_FILE))
-            yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER, change=change)
+            world = World(store)
+            save_world(world, file.with_name(WORLD_FILE))
+            placements = {
+                each.service: Placement(each.service, host) for each, host in zip(world.servers.values(), store.hosts, strict=False)
+            }
+            yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER, change=change, hosting=Hosting(placements=placements))
 
     @contextlib.asynccontextmanager
     async def open_project(self, copy: Copy) -> AsyncIterator[Project]:

@@ -25,6 +25,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     shards         each has its own servers and its own primary
     controller     one more node, without data, is needed for each election
     restart        the restart policy of every node
+    hosts          the host of each node, with the controller last; none if its file has no such labels
     fails_over     another server replaces a failed primary; otherwise the first one resumes when it is back
 
     waits_for_replicas  a write is acknowledged only once a majority has it
@@ -69,6 +70,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     shards: int = 1
     controller: bool = False
     restart: str = "unless-stopped"
+    hosts: tuple[str, ...] = ()
     fails_over: bool = True
 
     waits_for_replicas: bool = True

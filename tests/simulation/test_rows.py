@@ -11,7 +11,7 @@ from testkit.simulation.running import RATE, assess
 from testkit.simulation.stores import START_S, STUCK_LINE, Store
 
 # The first two have files of their own. The simulation has no proxies, so test_fronts.py and a Docker test have the third.
-ROWS = [failure.name for failure in FAILURES if failure.name not in ("apply", "odd-member", "proxy-restart")]
+ROWS = [failure.name for failure in FAILURES if failure.name not in ("apply", "odd-member", "proxy-restart") and not failure.needs_hosts]
 SOUND = Store(controller=True)
 CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
 UNFENCED = Store(fences=False)

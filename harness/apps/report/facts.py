@@ -22,7 +22,7 @@ GUIDE = "docs/guides/applications.md"
 # Not --agent-image: somebody else's run folder must not choose the image that runs as root on the user's nodes.
 REPLAY_OPTIONS = frozenset(
     {"--compose", "--label", "--containers", "--context", "--namespace", "--service", "--agent-namespace", "--trial", "--scope", "--shard"}
-    | {"--env-file", "--project-directory", "--profile", "--without"}
+    | {"--env-file", "--project-directory", "--profile", "--without", "--read-as", "--hosts"}
 )
 PYTHON_CALL = re.compile(r"splitbrain\.run_scenarios\(\.\.\., trial='([^'\\]*)'\)")
 

@@ -27,6 +27,7 @@ from splitbrain.harness.check.remedies.addresses import add_address_fixes, add_s
 from splitbrain.harness.check.remedies.failovers import add_failover_advice
 from splitbrain.harness.check.remedies.fixes import select_fixes
 from splitbrain.harness.check.remedies.forced_stops import add_forced_stop_cure
+from splitbrain.harness.check.remedies.hosts import explain_hosts
 from splitbrain.harness.check.remedies.returned_primaries import explain_returned_primary
 from splitbrain.harness.check.remedies.rollbacks import explain_loss_after_failover
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes
@@ -120,6 +121,7 @@ EXPLANATIONS = [
     Explanation("the search for a fix", _add_fixes),
     Explanation("the search for a fix of a restart", _add_restart_fixes),
     Explanation("the advice on failovers", _add_failover_advice),
+    Explanation("the advice on hosts", explain_hosts),
     Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
     Explanation("the comparison with the restart policies", _add_restarts),
     Explanation("the summary of the restarts", lambda evidence, results: explain_restarts_meanwhile(evidence.case, results)),

@@ -36,6 +36,7 @@ PARTICIPLES = {
     "process_crash": "crashed",
     "rate": "on throttled links",
     "reorder": "hit by packet reordering",
+    "reschedule": "moved to another host",
     "reset": "hit by connection resets",
     "restart": "restarted",
     "rolling": "restarted in turn",
@@ -43,6 +44,7 @@ PARTICIPLES = {
     "slow_cpu": "short of CPU",
     "stop": "stopped",
     "truncate": "hit by file truncation",
+    "update": "updated",
     "upgrade": "moved to another version",
 }
 

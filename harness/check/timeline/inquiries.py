@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.check.timeline.weak_hosts import is_on_weak_host
 from splitbrain.harness.core.events.primaries import FailoverAwaited, Inquiry
 from splitbrain.harness.core.events.run import Interrupted, RunLost
 
@@ -25,7 +26,8 @@ def list_missed_takeovers(timeline: Timeline) -> list[AnsweredFault]:
     """Return the faults that took the primary away for the whole wait, while no other node was seen to take its role."""
     if timeline.log.has(Interrupted, RunLost):  # the wait may have been cut short
         return []
-    return [answered for answered in _list_last_inquiries(timeline) if _lacks_primary(answered, timeline)]
+    inquiries = [answered for answered in _list_last_inquiries(timeline) if not is_on_weak_host(answered.fault)]  # see `lost_host.py`
+    return [answered for answered in inquiries if _lacks_primary(answered, timeline)]
 
 
 def _list_last_inquiries(timeline: Timeline) -> list[AnsweredFault]:

@@ -19,6 +19,7 @@ from splitbrain.harness.check.timeline.stalls import describe_stall
 from splitbrain.harness.clusters.backends.client_names import involves_clients, is_client_group
 from splitbrain.harness.core.op import INFO, OK
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.records.hosts import RESCHEDULE, START_FIRST, STOP_FIRST
 from splitbrain.harness.core.util.formatting import join_with_and
 from splitbrain.harness.history.history import Call, History
 
@@ -35,6 +36,7 @@ DISPLAY_NAMES = {  # for faults whose name does not fit into a phrase
 }
 ISOLATING_SHAPES = ("split", "one", "halves", "majority", "minority", "minority-third", "primary", "alone")
 MAX_NAMED_LINKS = 2
+TASK_KINDS = {RESCHEDULE: "reschedule", STOP_FIRST: "update", START_FIRST: "update"}  # by the `how` of a change of membership
 TURN_KINDS = {"rolling": "restart", "upgrade": "upgrade"}  # a fault that takes the nodes in turn -> what it does to each
 
 
@@ -165,6 +167,9 @@ def get_line_name(value: Any) -> str:
 
 def _get_worded_kind(fault: FaultInterval) -> str:
     """Return the kind whose words fit the fault. A host whose containers are restarted by hand has not rebooted."""
+    params = fault.value.get("params") if fault.kind == "membership" and isinstance(fault.value, dict) else None
+    if isinstance(params, dict) and params.get("how") in TASK_KINDS:
+        return TASK_KINDS[params["how"]]
     return "restart" if fault.kind == "host_restart" and fault.impact.is_staggered else fault.kind
 
 

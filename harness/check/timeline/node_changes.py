@@ -3,7 +3,7 @@
 An empty node has forgotten its votes and acknowledgements, a removed one may have had the only copy, and an added one may never have
 joined. A new image may rightly refuse the old one's files. Only the system's manual says which steps are safe. So such a change is fair
 
-- if it was made through the system's membership API, or by the override that the user asks about, or
+- if it was made through the system's membership API, by the override that the user asks about, or as Swarm would make it, or
 - if the schedule says that the system promises to survive it, unless most nodes, or a whole shard, have then lost their data.
 """
 
@@ -53,7 +53,7 @@ def find_unfair_change(events: Events) -> UnfairChange | None:
 
 
 def _is_always_fair(event: NodeChanged, servers: Sequence[str]) -> bool:
-    if event.change in (Change.RECREATED, Change.UPGRADED) or event.basis in (Basis.API, Basis.OVERRIDE):
+    if event.change in (Change.RECREATED, Change.UPGRADED) or event.basis in (Basis.API, Basis.OVERRIDE, Basis.SWARM):
         return True
     return event.change == Change.ADDED and event.node not in servers  # such as one more web server
 

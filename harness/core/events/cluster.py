@@ -22,12 +22,13 @@ class Change(StrEnum):
 
 
 class Basis(StrEnum):
-    """Why the system must survive a change: for no known reason, or by the word of the schedule, its membership API or an override."""
+    """Why the system must survive a change: for no known reason, or by word of the schedule, its membership API, an override or a stack."""
 
     NONE = "none"
     PROMISED = "promised"
     API = "api"
     OVERRIDE = "override"
+    SWARM = "swarm"
 
 
 class Caller(msgspec.Struct):

@@ -7,6 +7,7 @@ from enum import StrEnum
 import msgspec
 
 from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.records.hosts import HostLayout
 from splitbrain.harness.core.records.restarts import Boot, Host
 
 
@@ -124,6 +125,12 @@ class ComposeFiles(Event, frozen=True, tag="compose-files"):
     files: list[str]
     env_files: list[str] = []
     project_directory: str = ""
+
+
+class HostsAssumed(Event, frozen=True, tag="hosts"):
+    """How the tested system lies on the hosts that its files name."""
+
+    layout: HostLayout
 
 
 class CopyAttached(Event, frozen=True, tag="copy"):

@@ -6,6 +6,7 @@ from splitbrain.harness.core.failures import descriptions
 from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
+from splitbrain.harness.core.failures.hosts import crash_hosts, explain_no_host, explain_no_peer_host, isolate_hosts
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
 from splitbrain.harness.core.failures.odd_members import explain_no_odd_member, hit_odd_members
 from splitbrain.harness.core.failures.proxies import PROXY_RESTART, explain_no_proxy, restart_proxies
@@ -23,11 +24,13 @@ from splitbrain.harness.core.failures.steps import (
     hit_replica,
     isolate_primary,
 )
+from splitbrain.harness.core.failures.tasks import explain_no_reschedule, explain_no_update, reschedule_primary, update_service
 from splitbrain.harness.core.protocols.addresses import ONLY_IN_COPY
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 
 BEFORE_UP_S = 0.1  # any longer pause after an override's first steps would count as downtime
+HOSTS_IN_COPY = "only a copy models hosts: --compose FILE"
 
 FAILURES = (
     Failure(
@@ -237,6 +240,62 @@ FAILURES = (
         spoils_copy=True,  # the target may have rewritten the server's files, and damage may show only later
         expects=Expectation.RECOVERY,
         loses_by=("full-disk",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="host-crash",
+        says="a host loses power",
+        manual=descriptions.HOST_CRASH,
+        steps=crash_hosts,
+        needs=(explain_no_host,),
+        needs_hosts=True,
+        copy_only=HOSTS_IN_COPY,
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.TAKEOVER,
+        loses_by=("replica-crash",),
+        loses_unreplaced_by=("crash", "power-cut", "torn-page"),
+    ),
+    Failure(
+        name="host-isolation",
+        says="a host is cut off",
+        manual=descriptions.HOST_ISOLATION,
+        steps=isolate_hosts,
+        needs=(explain_no_host, explain_no_peer_host),
+        needs_hosts=True,
+        copy_only=HOSTS_IN_COPY,
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.TAKEOVER,
+        loses_by=("partition",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="reschedule",
+        says="{primary} is moved to another host",
+        manual=descriptions.RESCHEDULE,
+        steps=reschedule_primary,
+        needs=(explain_no_reschedule,),
+        needs_hosts=True,
+        copy_only=HOSTS_IN_COPY,
+        must_be_named=True,
+        spoils_copy=True,
+        expects=Expectation.REDEPLOY,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="update",
+        says="the service is updated",
+        manual=descriptions.UPDATE,
+        steps=update_service,
+        needs=(explain_no_update,),
+        needs_hosts=True,
+        copy_only=HOSTS_IN_COPY,
+        must_be_named=True,
+        spoils_copy=True,
+        expects=Expectation.REDEPLOY,
+        loses_by=(),
         loses_unreplaced_by=(),
     ),
     Failure(

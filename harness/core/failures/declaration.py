@@ -71,7 +71,7 @@ class Design(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Failure:
-    """One row of the assessment. Only `starts_from` has a default, so that no other field can be forgotten.
+    """One row of the assessment. Only `starts_from` and `needs_hosts` have a default, so that no other field can be forgotten.
 
     name       stored in plans, results and accept files, so it never changes
     says       the row's words, as a clause; `{primary}` and `{all_lose}` are filled in to suit the system
@@ -79,6 +79,7 @@ class Failure:
     starts_from  the state in which its steps begin; None for a healthy system
     steps      what it does. Each step begins when the one before has ended, unless it has a `when` of its own
     needs      when it applies
+    needs_hosts  it is not even listed unless the project says something about its hosts, or --nemesis names it
     copy_only  why it is never played on a running project, or "". The fault gate still decides about the others
     must_be_named  on a running project, it is played only if --nemesis names it
     spoils_copy  it may leave a copy unlike the original although all is healthy, so the next row gets a fresh one
@@ -93,6 +94,7 @@ class Failure:
     starts_from: State | None = None
     steps: Callable[[Layout], Sequence[Step]]
     needs: tuple[Need, ...]
+    needs_hosts: bool = False
     copy_only: str
     must_be_named: bool
     spoils_copy: bool

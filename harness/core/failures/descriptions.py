@@ -183,6 +183,51 @@ DISK_FULL = Description(
     """,
 )
 
+HOST_CRASH = Description(
+    "Only [with several hosts](../guides/hosts.md): the primary's host loses power with all that runs on it, and later boots.",
+    details="""
+    The host's servers lose what they have not synced, and its other containers are killed with them. It stays down until another node has
+    taken over, if any can. Then [what Docker would start](#restart-policies) is started.
+
+    If the system should fail over, the row also takes a host that has half of the coordinators or more, or all servers, for three failover
+    times plus 10 s. That is invalid as `no-failover` unless a node takes over, even if the primary is elsewhere and keeps serving. Where
+    the members vote themselves, as in MongoDB, it is invalid if writes stop.
+    """,
+    limits="""
+    The peers see their connections close, whereas a dead host is silent; `host-isolation` covers that. Only the servers' disks lose data.
+    Swarm's tasks are not moved meanwhile.
+    """,
+)
+
+HOST_ISOLATION = Description(
+    "Only with several hosts: the same hosts are cut off. Their own containers still reach each other, and the clients reach both sides.",
+    details="""
+    A primary that is cut off together with a Sentinel or a proxy may keep taking writes that are lost afterwards. A host with a majority
+    of the coordinators fails the row only if no primary is left, and writes stop.
+    """,
+    limits="Swarm would also start a second instance of each task that is not tied to the host. The row does not.",
+)
+
+RESCHEDULE = Description(
+    "Only in a stack: the primary's task is killed, and returns 20 s later without its local volumes, as on another host.",
+    details="""
+    Swarm needs about that long, or longer, to replace the task of a lost host. If nothing has taken over by then, the replicas may copy
+    the empty primary. The row is not played if the service is [tied to a host](../guides/hosts.md#say-which-services-share-a-host), or if
+    its data may be on shared storage. The fix is a constraint, which `fix.yaml` lacks, since only you know which host has the data.
+    """,
+    limits="After a mere crash, Swarm may move a task within 5 s, before a failover that this row waits for. So that is always a warning.",
+)
+
+UPDATE = Description(
+    "Only in a stack: the primary's service gets new containers, in the order that its `update_config` gives.",
+    details="""
+    The tasks are replaced `parallelism` at a time, and keep their named volumes. With `start-first`, the old task is stopped only once
+    the new one runs, and has passed its health check if it has one. Two servers then use one data folder, and the fix is `stop-first`.
+    If the new one exits meanwhile, as on a lock, the row has no verdict.
+    """,
+    limits="The image stays the same, and each task stays on its host.",
+)
+
 REBOOT = Description(
     "All containers are stopped cleanly. Only [what Docker would start](#restart-policies) is started, all at once.",
     details="""

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.records.fronts import ProxyContainer
+from splitbrain.harness.core.records.hosts import HostLayout
 
 
 class Layout(NamedTuple):
@@ -27,6 +28,7 @@ class Layout(NamedTuple):
     max_outage_s  the user's limit on downtime, or 0
     is_unreplicated  only the primary holds the run's data, however many nodes there are
     proxies     on a copy: the containers through which a trial has reached the system, the outer ones first
+    hosts       on a copy: how it lies on the hosts that its files name
     """
 
     data_nodes: int
@@ -46,6 +48,7 @@ class Layout(NamedTuple):
     is_unreplicated: bool = False
     odd_members: tuple[str, ...] = ()
     proxies: tuple[ProxyContainer, ...] = ()
+    hosts: HostLayout = HostLayout()
 
     @property
     def has_replicas(self) -> bool:

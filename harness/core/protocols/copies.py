@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.events.projects import MissingSettings
+from splitbrain.harness.core.records.hosts import Hosting
 from splitbrain.harness.core.verdicts.fix_steps import Step
 
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
@@ -44,6 +45,8 @@ class CopySource(msgspec.Struct, frozen=True):
     env_files  the files with variables that replace `.env`, as absolute paths
     project_directory  the folder to which relative paths refer; "" for that of the first file
     change    an override that the copy starts without, but is prepared to get; "" for none
+    read_as   "stack" or "compose", if the user has said what runs the files
+    hosts     the number of hosts, if the user has given it
     """
 
     files: tuple[str, ...] = ()
@@ -53,6 +56,8 @@ class CopySource(msgspec.Struct, frozen=True):
     env_files: tuple[str, ...] = ()
     project_directory: str = ""
     change: str = ""
+    read_as: str = ""
+    hosts: int = 0
 
     def __bool__(self) -> bool:
         return bool(self.files)
@@ -137,6 +142,7 @@ class Copy(msgspec.Struct, frozen=True):
     original_projects  the name that its files give the original, and those under which that was started
     original_folders   the original's data folders that start empty here, until the copy has got their settings
     storage_differences  service -> why its folders may have other owners or contents than the original's, as a clause
+    hosting   on which hosts the original's services run, if its files say that
     """
 
     id: str
@@ -160,6 +166,7 @@ class Copy(msgspec.Struct, frozen=True):
     original_folders: tuple[SettingsFolder, ...] = ()
     missing_settings: tuple[MissingSettings, ...] = ()
     storage_differences: dict[str, str] = {}
+    hosting: Hosting = Hosting()
 
     @property
     def differences(self) -> dict[str, str]:

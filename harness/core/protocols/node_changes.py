@@ -6,7 +6,7 @@ A cluster emits the event `node-changed` for each change, whether a fault or a u
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from splitbrain.harness.core.events.cluster import Basis
@@ -27,7 +27,12 @@ class Replacement(NamedTuple):
 
 
 class NodeEditor(Protocol):
-    """Changes the containers of a disposable copy. Each method may raise Unsupported, with the reason, before it has changed anything."""
+    """Changes the containers of a disposable copy. Each method may raise Unsupported, with the reason, before it has changed anything.
+
+    A fault awaits `after_emptying` once it has started nodes that Swarm would have emptied, and says whether no other has the data.
+    """
+
+    after_emptying: Callable[[bool], Awaitable[None]] | None
 
     async def inspect(self, node: str) -> Container:
         """Return the facts about a node's container. Refuse if it cannot be replaced."""
@@ -43,6 +48,18 @@ class NodeEditor(Protocol):
 
     async def replace(self, node: str, replacement: Replacement, basis: Basis) -> None:
         """Give a stopped node a new container, which is not started."""
+        ...
+
+    async def start_successor(self, node: str, limit_s: float) -> None:
+        """Start an equal container beside a running node, on the same volumes. Refuse if it exits, or does not become healthy in time."""
+        ...
+
+    async def adopt_successor(self, node: str, basis: Basis) -> None:
+        """Let that container take the place of the node's own, which must have been stopped."""
+        ...
+
+    async def remove_successors(self) -> None:
+        """Remove all such containers that have not been adopted."""
         ...
 
     async def add(self, like: str, data: Sequence[str], basis: Basis) -> str:

@@ -101,7 +101,9 @@ def insists_on_episodes(request: Request) -> bool:
 
 def list_failures(plan: Plan) -> list[Failure]:
     """Return the failures that the assessment accounts for. Without an override, there is nothing to say about `apply`."""
-    return [failure for failure in catalog.FAILURES if failure.name != APPLY or plan.apply]
+    has_hosts = plan.copy is not None and bool(plan.copy.hosting)
+    failures = [failure for failure in catalog.FAILURES if failure.name != APPLY or plan.apply]
+    return [failure for failure in failures if has_hosts or not failure.needs_hosts or failure.name in plan.selected_failures]
 
 
 def wants_changed_project(request: Request) -> bool:

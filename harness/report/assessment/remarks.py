@@ -91,6 +91,7 @@ def describe_scope(results: Results, is_brief: bool = False) -> Iterator[Part]:
     yield "accepted", [*_collect(results, _describe_accepted), *describe_accepted_gaps(results), *describe_accepted_chores(results)]
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
+    yield "hosts", list(dict.fromkeys(own.tested["hosts"] for own in results.parts.values() if "hosts" in own.tested))
     yield "failover", _describe_takeovers(results)
     yield "shutdown", _collect(results, _describe_forced_stops)
     yield NOT_TESTED, _describe_gaps(results, is_brief)

@@ -34,7 +34,7 @@ LEGEND = "outage: how long no write succeeded; recovered: the time from the fail
 # The labels of remarks, by importance.
 URGENT = ("left broken", "your data", "left behind", "cut short")
 FOR_FIXES = (remarks.TRY_LABEL, "caution", STEPS_LABEL, "its options")
-QUALIFIERS = ("accepted", "cache", "change", "failover", remarks.DOUBT_LABEL, "scope", summary.COPY_LABEL)
+QUALIFIERS = ("accepted", "cache", "change", "hosts", "failover", remarks.DOUBT_LABEL, "scope", summary.COPY_LABEL)
 OPTIONAL = (REST_LABEL, "further fix", "rehearsal", "shutdown", "combinations", "note", remarks.ACCEPT_LABEL)
 # A part of one of these could mislead.
 UNBROKEN = (*URGENT, *summary.COMMAND_LABELS, summary.NEXT_STEP_LABEL, "caution", "further fix", remarks.ACCEPT_LABEL)
@@ -76,6 +76,7 @@ class _Verdict:
         self._offer_table(MIN_ROWS)
         self._offer_remarks(self._select(URGENT))
         self._offer_remarks(self._doubts[1:], lines=2)
+        self._offer_remarks(self._select(["hosts"]), lines=2)
         self._offer_findings(Depth.CAUSE)
         self._offer_remarks(self._select([WARNING_LABEL, NOT_TESTED]), lines=1)
         self._offer_table(sum(row.style != "valid" for _, rows in self._tables for row in rows))

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.check.remedies import addresses, crash_loops, forced_stops, restart_policies, retention, rollbacks, volumes
+from splitbrain.harness.check.remedies import addresses, crash_loops, forced_stops, hosts, restart_policies, retention, rollbacks, volumes
 from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
@@ -65,7 +65,7 @@ HARM_BY_TYPE = {
 }
 REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM, ERASES_DATA)
 HARM_BY_MECHANISM: dict[str, Harm] = {
-    **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM, rollbacks.MECHANISM), Harm.LOSS),
+    **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM, rollbacks.MECHANISM, hosts.MECHANISM), Harm.LOSS),
     **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),
     **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
     repairs.FAILED_SAVE: Harm.LOSS,

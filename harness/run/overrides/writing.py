@@ -16,7 +16,7 @@ from splitbrain.harness.check.remedies.precedence import explain_crash_loop, exp
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
 from splitbrain.harness.core.events.cluster import NodesApart
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.events.projects import ComposeFiles
+from splitbrain.harness.core.events.projects import ComposeFiles, HostsAssumed
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.records.restarts import RESTART_PROGRAM
 from splitbrain.harness.core.secrets.masking import MASK
@@ -68,7 +68,7 @@ def write_override(
                 project = Project(copy_plan.copy_source, plan.compose)
             edited = _edit(fix, events)
             _check_harm(fix, edited, parts, runs, written)
-            draft = make_draft(folder, project, storage, [*written, edited])
+            draft = _check_steps(make_draft(folder, project, storage, [*written, edited]), events)
         except Unwritable as error:
             override.unapplied[fix.action] = str(error)
         else:
@@ -86,6 +86,13 @@ def write_override(
     if override.file or client_options:
         override.command = format_command(plan, client_options, other_options)
     return override
+
+
+def _check_steps(draft: Draft, events: Events) -> Draft:
+    """Return the draft. Raise Unwritable if it is a stack's and has steps, since Swarm would neither run those nor heed their lock."""
+    if draft.steps and any(event.layout.tasks for event in events.select(HostsAssumed)):
+        raise Unwritable("it must be applied in steps that keep the data, and Splitbrain writes those only for Compose")
+    return draft
 
 
 def _is_policy(change: Change | None) -> bool:

@@ -42,7 +42,7 @@ def find_reservations(plan: Plan, target: Target) -> dict[str, str]:
     """Return effect -> why the gate permits it only if the user names it."""
     if plan.is_borrowed:
         return dict.fromkeys((MEMBERSHIP, MAINTENANCE), "on a system that the run did not start, it must be named")
-    why = _explain_unsafe_replacement(plan, target)
+    why = "" if plan.failure else _explain_unsafe_replacement(plan, target)  # a row does only what the project's orchestrator would
     return {MEMBERSHIP: why} if why else {}
 
 

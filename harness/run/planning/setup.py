@@ -171,6 +171,7 @@ class Setup(NamedTuple):
             odd_members=admission.odd_members,
             is_unreplicated=admission.replicas == 1,
             proxies=admission.proxies,
+            hosts=admission.hosts,
             may_wait_long=not self.plan.is_borrowed,
             max_outage_s=parse_max_outage(self.plan.max_outage, self.failover_s) or 0.0,
         )

@@ -25,6 +25,7 @@ from splitbrain.harness.core.settings.options import leave_open
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.fronts import locate_proxies
+from splitbrain.harness.run.preparation.hosts import survey_hosts
 from splitbrain.harness.run.preparation.odd_members import survey_odd_members
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
@@ -197,6 +198,9 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         admission = msgspec.structs.replace(
             admission, addressing=addressing, odd_members=survey_odd_members(system, facts.project.containers)
         )
+    if plan.copy is not None and request.is_assessment:
+        hosts = survey_hosts(plan.copy.hosting, system, facts.project.containers.values(), is_narrowed=bool(plan.service))
+        admission = msgspec.structs.replace(admission, hosts=hosts)
     if system is None or not system.answered:
         return admission
     is_asked = bool(system.risk) and not request.confirmed

@@ -24,7 +24,7 @@ from splitbrain.harness.store.plan import Plan
 
 OPTIONS_FROM_PLAN = {"target", "option", "workload", "schedule", "nemesis", "time_limit", "max_outage", "max_latency", "max_loss"}
 OPTIONS_FROM_PLAN |= {"compose", "profile", "without", "set_up", "env_file", "project_directory", "label", "containers", "service", "via"}
-OPTIONS_FROM_PLAN |= {"context", "namespace", "agent_image", "agent_namespace", "apply"}
+OPTIONS_FROM_PLAN |= {"context", "namespace", "agent_image", "agent_namespace", "apply", "read_as", "hosts"}
 
 
 def list_project_options(plan: Plan) -> list[str]:

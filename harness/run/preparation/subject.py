@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 
+from splitbrain.harness.core.events.projects import HostsAssumed
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.events.subject import Gaps, Subject
 from splitbrain.harness.core.protocols.containers import Container
@@ -23,6 +24,8 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
         events.emit(Gaps(gaps))
     if system is None:
         return
+    if (hosts := decision.make_plan().admission.hosts).assumption:
+        events.emit(HostsAssumed(hosts))
     name = name_system(system)
     with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
     says = f"{application} on {name}" if application else name

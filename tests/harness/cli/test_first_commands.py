@@ -156,7 +156,7 @@ def test_a_run_folder_stays_one_even_with_a_compose_file():
 @pytest.mark.costly
 @pytest.mark.parametrize("name", SHARED)
 def test_a_shared_option_has_the_same_declaration_and_effect_in_each_command(parse, name):
-    values = {"compose": "shop", "file": "ci.yml", "env_file": "ci.env", "project_directory": "src"}
+    values = {"compose": "shop", "file": "ci.yml", "env_file": "ci.env", "project_directory": "src", "read_as": "stack", "hosts": "3"}
     words = f"--{name.replace('_', '-')} {values.get(name, '2s' if name.startswith('max_') else 'a,b')}"
     commands, effects = typer.main.get_command(app).commands, []
     for command in COMMANDS:

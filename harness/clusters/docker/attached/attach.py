@@ -35,6 +35,7 @@ from splitbrain.harness.core.settings.compose_option import format_path, has_pro
 from splitbrain.harness.core.util.formatting import format_name_list
 
 CONTAINER_ONLY_LABELS = (NUMBER, ONEOFF, "com.docker.compose.config-hash")
+STACK_LABEL = "com.docker.stack.namespace"
 MAX_PROJECTS_SHOWN = 12
 SAME_STOP_WINDOW_S = 12.0  # `docker stop` gives each container ten seconds
 LABEL_SEPARATOR = re.compile(r"[,\s]+")
@@ -160,6 +161,10 @@ def _in_project(all_containers: Containers, attach: Attach) -> Containers:
         raise _file_error(attach.compose)
     project = resolve_project(attach.compose, projects)
     members = [each for each in all_containers if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
+    if not members and any(_labels(each).get(STACK_LABEL) == attach.compose for each in all_containers):
+        problem = f"{attach.compose} is a running Swarm stack, whose tasks no run may end, and of which this Engine sees only one host"
+        hint = "test a copy of the file that you deploy it from: splitbrain run --compose STACK_FILE --read-as stack"
+        raise UsageError(problem, "nothing was touched", hint)
     if not members:
         hint = _suggest_project(attach.compose, all_containers)
         raise UsageError(f"no container belongs to the compose project {attach.compose!r}", "nothing was touched", hint)

@@ -48,6 +48,7 @@ def read_host(engine: Engine, cluster: Cluster, copy: Copy | None) -> Host:
                 container = _describe(engine, inspection, services)
                 containers[name] = replace(container, node=node, is_tested=node in tested, is_front=node in fronts)
         fails_at_power_cut = not engine.is_podman and _parse_version(engine.api.version()["Version"]) >= FAILS_AT_POWER_CUT_SINCE
+    fails_at_power_cut |= copy is not None and copy.hosting.is_stack  # Swarm replaces a task whose container is gone
     jobs = _list_jobs(copy, services) if copy is not None else set()
     containers = {name: each for name, each in containers.items() if each.is_tested or each.service not in jobs}
     facts = _inspect_if_any_is_untested(engine, containers)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 Model = dict[str, Any]  # a resolved Compose file in the long syntax; in a value, a literal $ is still written as $$
+MADE_UP = "x-made-up"  # marks a secret for which the copy is going to write a file of its own
 SHARED_NAMESPACES = ("network_mode", "pid", "ipc")
 
 

@@ -19,6 +19,7 @@ from splitbrain.harness.clusters.docker.facts.facts import read_listening_ports
 from splitbrain.harness.clusters.docker.facts.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.facts.shared_namespaces import find_shared_namespaces
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.records.hosts import COMPOSE
 
 SHARED_NETWORKS = ("bridge", "host", "none")  # Docker's own; that two containers are on one does not relate them
 Place = tuple[str, int]  # a container's service, and its rank among that service's; the same in a project and in its copy
@@ -74,7 +75,7 @@ class RunningProject:
         origin = describe_origin(_get_labels(newest))
         files, env_files = (tuple(map(os.path.abspath, paths)) for paths in (origin.files, origin.env_files))
         folder = origin.project_directory and os.path.abspath(origin.project_directory)
-        return CopySource(files, (ALL_PROFILES,), env_files=env_files, project_directory=folder)
+        return CopySource(files, (ALL_PROFILES,), env_files=env_files, project_directory=folder, read_as=COMPOSE)
 
 
 def read_running_project(engine: Engine, nodes: Sequence[str]) -> RunningProject:

@@ -197,3 +197,10 @@ def test_a_container_that_has_the_labels_only_from_its_image_is_no_member(attach
     project.api.inspect_image = lambda _: {"Config": {"Labels": of_image}}
     assert labels(select_containers(project, attach).nodes) == ["shop_redis_1"]
     assert labels(select_containers(project, Attach(containers=("experiment",))).nodes) == ["experiment"]
+
+
+def test_a_running_stack_is_named_as_one_with_the_way_to_test_its_file():
+    task = make_container("db", Labels={"com.docker.stack.namespace": "prod"})
+    with pytest.raises(UsageError, match="Swarm stack") as refusal:
+        select_containers(FakeEngine(task), Attach(compose="prod"))
+    assert "--compose STACK_FILE" in refusal.value.way_out

@@ -15,7 +15,7 @@ from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.decisions.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.failures import FAILURES, list_failure_names
+from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.verdicts.verdict import Reason, join_reasons
@@ -99,7 +99,7 @@ def test_each_declared_failure_is_either_played_or_listed(project, capsys, words
     main(["run", *words, "--details"])
     parts = [*read_results()["assessment"], *read_results()["assessed"]["not_played"]]
     rows = [part for part in parts if part["failure"] != "episodes"]
-    assert sorted(row["failure"] for row in rows) == sorted(set(list_failure_names()) - {"apply"})
+    assert sorted(row["failure"] for row in rows) == sorted({failure.name for failure in FAILURES if not failure.needs_hosts} - {"apply"})
     printed = capsys.readouterr().out
     assert all(row["says"] in printed or row["failure"] in printed for row in rows)
 

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from splitbrain.harness.clusters.install.recipes import python_packages
-from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.protocols.recipe import Recipe
 from testkit.harness.copies import assert_nothing_remains, prepare_image, run_splitbrain, write_compose
 from testkit.harness.official_images import build_stand_in
@@ -39,7 +39,8 @@ def assess(folder, file, must=(), may=(), lacks=()):
     false_alarms = [name for name, row in rows.items() if row["valid"] is False and name not in (*must, *may)]
     if missed or false_alarms:
         raise WrongVerdict(f"missed: {missed}; false alarms: {false_alarms}")
-    assert list(rows) == [name for name in list_failure_names() if name not in ("apply", "odd-member", "controller-kill", *lacks)]
+    on_one_host = [failure.name for failure in FAILURES if not failure.needs_hosts]
+    assert list(rows) == [name for name in on_one_host if name not in ("apply", "odd-member", "controller-kill", *lacks)]
     assert [name for name, row in rows.items() if row["valid"] == "unknown" or None in (row["lost"], row["writes_down_s"])] == []
     assert done.returncode == (1 if must else 0)
     return rows

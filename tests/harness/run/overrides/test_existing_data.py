@@ -1,5 +1,6 @@
 """If a plain `up` with an override could erase data, the override has a lock, which its steps open once they have the data."""
 
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -371,3 +372,12 @@ def test_an_existing_kafka_cluster_gets_its_minimum(protocol, has_step):
     assert is_locked() and ("confirm" in list_kinds(override)) is not has_step
     command = "--bootstrap-server db:19092 --entity-type brokers --entity-default --alter --add-config min.insync.replicas=2"
     assert [step.services for step in override.steps if " ".join(step.arguments).endswith(command)] == ([("db",)] if has_step else [])
+
+
+def test_a_stack_gets_no_fix_whose_steps_and_lock_swarm_would_ignore():
+    part = make_stored_part(added="/data")
+    hosts = {"time": 0, "event": "hosts", "layout": {"tasks": [{"container": "db", "placement": {"service": "db"}, "storage": "new"}]}}
+    with Path(part.path, "events.jsonl").open("a") as events:
+        print(json.dumps(hosts), file=events)
+    override = write(part)
+    assert (override.file, list(override.unapplied)) == ("", ["Fix it"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import shlex
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 from docker.errors import DockerException
@@ -13,8 +13,10 @@ from docker.errors import DockerException
 from splitbrain.harness.clusters.docker.attached.attach import find_nodes
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster, Roster
 from splitbrain.harness.clusters.docker.copies.faults.recreation import CopyContainers
+from splitbrain.harness.clusters.docker.copies.faults.task_start import start_until_healthy
 from splitbrain.harness.clusters.docker.copies.start.hooks import ServiceHooks
 from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.helper import remove_container
 from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported
@@ -33,10 +35,13 @@ T = TypeVar("T")
 class CopyEditor:
     """Makes one change at a time. `NodeEditor` describes the methods. No node may be started while `replacing` is held."""
 
+    after_emptying: Callable[[bool], Awaitable[None]] | None = None
+
     def __init__(self, engine: Engine, copy: Copy, cluster: ChangingCluster, containers: NodeContainers, roster: Roster) -> None:
         self._engine, self._cluster, self._containers, self._roster = engine, cluster, containers, roster
         self._copy = CopyContainers(engine, copy, cluster.spec.owner_pid)
         self._replaced_at: dict[str, float] = {}
+        self._successors: dict[str, str] = {}  # node -> the id of the container that runs beside its own
         self.replacing = asyncio.Lock()
         self._loop = asyncio.get_running_loop()
         self.hooks = ServiceHooks(engine, copy, self._warn_from_thread)
@@ -76,9 +81,32 @@ class CopyEditor:
             await asyncio.to_thread(self._containers.keep_addresses, self._get_node(node), addresses)
             if replacement.emptied is not None:
                 change, phrase = Change.EMPTIED, f"was replaced by an empty node ({', '.join(replacement.emptied) or 'it has no volume'})"
+            elif not replacement.image:
+                change, phrase = Change.RECREATED, ""
             else:  # whatever data it has lost, the original would lose too
                 change, phrase = Change.UPGRADED, f"got the image {replacement.image}"
             await self._roster.announce(self._get_node(node), change, basis, began, phrase)
+
+    async def start_successor(self, node: str, limit_s: float) -> None:
+        successor = self._successors[node] = await self._call("copying", self._copy.create_successor, node)
+        self._replaced_at[node] = time.monotonic()
+        with self._engine.translate_errors(f"starting a new container of {node}"):
+            problem = await asyncio.to_thread(start_until_healthy, self._engine, successor, limit_s)
+        if problem:
+            raise Unsupported(f"beside the old container of {node}, its new one {problem}")
+
+    async def adopt_successor(self, node: str, basis: Basis) -> None:
+        async with self.replacing, self._roster.lock:
+            await asyncio.to_thread(self._containers.events.catch_up)  # the old one's exit must not be taken for that of the new one
+            await self._call("replacing", self._copy.hand_over, node, self._successors.pop(node))
+            await asyncio.to_thread(self._containers.release_addresses, self._get_node(node))
+            await asyncio.to_thread(self._containers.follow_output, self._get_node(node), True)
+            await self._roster.announce(self._get_node(node), Change.RECREATED, basis, self._replaced_at[node])
+
+    async def remove_successors(self) -> None:
+        while self._successors:
+            with self._engine.translate_errors("removing a new container"):
+                await asyncio.to_thread(remove_container, self._engine, self._successors.popitem()[1], volumes=False)
 
     async def add(self, like: str, data: Sequence[str], basis: Basis) -> str:
         async with self._roster.lock:

@@ -97,6 +97,20 @@ class CopyContainers:
         remove_container(self._engine, old["Id"], volumes=False)
         self._api.rename(new, name)
 
+    def create_successor(self, name: str) -> str:
+        """Create a container that can run beside this one, on the same volumes. Return its id."""
+        old = self._inspect_and_claim(name)
+        successor = Successor.derive(old)
+        successor.config["MacAddress"] = ""
+        for endpoint in successor.endpoints.values():
+            endpoint["IPAMConfig"] = None
+        return self._create(f"{name}-next", successor, self._pack_inline_files(old))
+
+    def hand_over(self, name: str, successor: str) -> None:
+        """Remove a stopped container, and give its name to its successor."""
+        remove_container(self._engine, name, volumes=False)
+        self._api.rename(successor, name)
+
     def _get_added_volumes(self, inspection: Json) -> dict[str, list[str]]:
         """Return mount point -> data folders, for the container's volumes that the original lacks."""
         return dict(self._copy.disks.get("added", {}).get(inspection["Config"]["Labels"][SERVICE], {}))

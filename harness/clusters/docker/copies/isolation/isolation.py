@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Collection, Iterator, Sequence
 
-from splitbrain.harness.clusters.docker.compose.model import SHARED_NAMESPACES, Model, list_needed_services
+from splitbrain.harness.clusters.docker.compose.model import MADE_UP, SHARED_NAMESPACES, Model, list_needed_services
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.isolation.change_lock import remove_locks
 from splitbrain.harness.clusters.docker.copies.isolation.differences import list_storage_differences
@@ -151,7 +151,7 @@ def _find_refused_references(model: Model, service: Model) -> Iterator[tuple[str
             yield f"volumes: {mount['source']}", "is not declared under the top-level `volumes`"
     for section in ("secrets", "configs"):
         for use in service.get(section, ()):
-            if not {"file", "content"}.intersection(model[section].get(use["source"], ())):
+            if not {"file", "content", MADE_UP}.intersection(model[section].get(use["source"], ())):
                 yield f"{section}: {use['source']}", "is kept outside the project"
     for key, settings in service.get("networks", {}).items():
         if reason := _judge_network(model["networks"].get(key), settings):

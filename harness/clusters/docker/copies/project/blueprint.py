@@ -8,6 +8,7 @@ from typing import NamedTuple
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.engine.engine import run_labels
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress, PublishedPort, SettingsFolder
+from splitbrain.harness.core.records.hosts import Hosting
 
 
 class Obstacle(NamedTuple):
@@ -50,6 +51,7 @@ class Blueprint:
     gaps: list[str] = field(default_factory=list)
     original_folders: list[SettingsFolder] = field(default_factory=list)
     storage_differences: dict[str, str] = field(default_factory=dict)
+    hosting: Hosting = field(default_factory=Hosting)
 
     @property
     def project(self) -> str:

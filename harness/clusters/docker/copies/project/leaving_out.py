@@ -15,10 +15,15 @@ from splitbrain.harness.clusters.docker.copies.project.data_services import (
     owns_server_folder,
 )
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.records.hosts import HOST_LABEL
 
 ALL_SERVICES = ("*",)
 ENGINE_SOCKETS = ("docker.sock", "podman.sock")
 CHANGE_HINT = "change that in the file or in an override file"
+PER_HOST_HINT = (
+    "if each host of a cluster runs such a file, a copy would reach their real addresses: put the services of all hosts into one file, "
+    f"let them call each other by service name, and give each the label {HOST_LABEL}: NAME"
+)
 
 
 class Omissions:
@@ -98,6 +103,8 @@ class Omissions:
             services_by_cause.setdefault((obstacle.setting, obstacle.reason), []).append(obstacle.service)
         clauses = [f"in {', '.join(names)}, `{setting}` {reason}" for (setting, reason), names in services_by_cause.items()]
         hint = self._suggest_way_out(self._add_borrowers([obstacle.service for obstacle in obstacles]))
+        if any(each.setting == "network_mode: host" and each.service in self._blueprint.data_services for each in obstacles):
+            hint += f"; {PER_HOST_HINT}"
         return UsageError(f"the project cannot be copied: {'; '.join(clauses)}", "nothing was started", hint)
 
     def _suggest_way_out(self, refused: Sequence[str]) -> str:

@@ -10,6 +10,7 @@ from splitbrain.harness.clusters.docker.attached import restart_policies
 from splitbrain.harness.clusters.docker.engine.labels import SERVICE
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.records.hosts import Hosting
 
 
 @pytest.fixture
@@ -36,7 +37,7 @@ def read_host(tmp_path, monkeypatch):
         api = SimpleNamespace(inspect_container=inspect_container, version=lambda: {"Version": version})
         engine = SimpleNamespace(api=api, is_podman=False, translate_errors=nullcontext)
         cluster = SimpleNamespace(nodes=[Node("n1", 0, "db", "db")], apart={}, entry_point=None)
-        return restart_policies.read_host(engine, cluster, SimpleNamespace(file=file, jobs=jobs))
+        return restart_policies.read_host(engine, cluster, SimpleNamespace(file=file, jobs=jobs, hosting=Hosting()))
 
     return read
 

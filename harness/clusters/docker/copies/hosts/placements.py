@@ -1,0 +1,103 @@
+"""Reads from a service's settings to which host it is tied, and what its tasks find on another."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.records.hosts import HOST_LABEL, STOP_FIRST, Hosting, Placement, Storage, Update
+
+EQUALITY = re.compile(r"\s*([\w.-]+)\s*==\s*(\S.*?)\s*")
+DURATION_PART, UNIT_S = re.compile(r"([\d.]+)(ns|us|ms|s|m|h)"), {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+ONLY_HOST = "the only host"
+EVERY_HOST = "every host"  # of the one task that stands for a global service without data, and so fails with no server's host
+
+
+class Tie(NamedTuple):
+    """The fields of the same names in `Placement`."""
+
+    host: str = ""
+    is_by_label: bool = False
+
+
+def read_host_label(service: Model) -> str:
+    """Return the host that the user has given a service by a label, or ""."""
+    for labels in (service.get("labels") or {}, (service.get("deploy") or {}).get("labels") or {}):
+        pairs = labels if isinstance(labels, Mapping) else dict(text.partition("=")[::2] for text in labels)
+        if host := str(pairs.get(HOST_LABEL) or "").strip():
+            return unescape_dollars(host)
+    return ""
+
+
+def read_labelled_hosting(model: Model, count: int) -> Hosting:
+    """Return what the labels of a plain Compose file say. Raise UsageError if that does not fit the number of hosts."""
+    placements = {name: Placement(name, read_host_label(service)) for name, service in model["services"].items()}
+    if not any(placement.host for placement in placements.values()):
+        if count > 1:
+            hint = f"give each service the label {HOST_LABEL}: NAME; if Swarm runs the file, add --read-as stack"
+            raise UsageError(f"--hosts is {count}, but nothing says which services share a host", "nothing was started", hint)
+        return Hosting()
+    return check_host_count(Hosting(count=count, placements=placements))
+
+
+def check_host_count(hosting: Hosting) -> Hosting:
+    """Return the hosting. Raise UsageError if it has more hosts than the user has said. A host may have several node labels."""
+    named = sorted({each.host for each in hosting.placements.values() if each.host and not each.is_by_label} - {EVERY_HOST})
+    if 0 < hosting.count < len(named):
+        problem = f"--hosts is {hosting.count}, but the services are on {len(named)} hosts: {', '.join(named)}"
+        raise UsageError(problem, "nothing was started", "correct the number, or leave out --hosts")
+    return hosting
+
+
+def list_constraints(service: Model) -> tuple[str, ...]:
+    """Return a service's placement constraints."""
+    return tuple(((service.get("deploy") or {}).get("placement") or {}).get("constraints") or ())
+
+
+def find_tie(service: Model, count: int) -> Tie:
+    """Return the one host on which a stack's service can run, if there is one. `count` is the number of hosts, or 0."""
+    if count == 1:
+        return Tie(ONLY_HOST)
+    matches = filter(None, map(EQUALITY.fullmatch, list_constraints(service)))
+    wanted = {match[1].lower(): match[2] for match in matches}
+    if host := read_host_label(service) or wanted.get("node.hostname") or wanted.get("node.id"):
+        return Tie(host)
+    if labels := sorted(f"{key.split('.', 2)[2]}={value}" for key, value in wanted.items() if re.match(r"(node|engine)\.labels\.", key)):
+        return Tie(f"the host with {' and '.join(labels)}", is_by_label=True)
+    if count == 2 and "node.role" in wanted:  # a second manager would only make the Swarm less available
+        return Tie(f"the {wanted['node.role'].lower()}", is_by_label=True)
+    return Tie()
+
+
+def classify_mounts(service: Model, volumes: Model) -> dict[str, Storage]:
+    """Return what a task finds at each of the mount points in a service's settings."""
+    return {posixpath.normpath(unescape_dollars(each["target"])): classify_mount(each, volumes) for each in service.get("volumes", ())}
+
+
+def classify_mount(mount: Model, volumes: Model) -> Storage:
+    """Return what a task finds at one mount. A folder of the host may be a network file system, and so may an external volume."""
+    if mount["type"] == "bind":
+        return "unknown"
+    if mount["type"] != "volume" or not mount.get("source"):
+        return "new"
+    volume = volumes.get(mount["source"], {})
+    options = volume.get("driver_opts") or {}
+    if options.get("type") == "tmpfs":
+        return "new"
+    if volume.get("external") or "bind" in str(options.get("o", "")):
+        return "unknown"
+    return "shared" if options or volume.get("driver", "local") != "local" else "local"
+
+
+def read_update(service: Model) -> Update:
+    """Return how Swarm updates a service."""
+    deploy = service.get("deploy") or {}
+    config = deploy.get("update_config") or {}
+    delay_s = sum(float(number) * UNIT_S[unit] for number, unit in DURATION_PART.findall(str(config.get("delay", ""))))
+    has_host_port = any(port.get("mode") == "host" and port.get("published") for port in service.get("ports", ()))
+    is_exclusive = has_host_port or int((deploy.get("placement") or {}).get("max_replicas_per_node") or 0) == 1
+    return Update(config.get("order") or STOP_FIRST, int(config.get("parallelism", 1)), delay_s, is_exclusive)

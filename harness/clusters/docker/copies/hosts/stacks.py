@@ -1,0 +1,78 @@
+"""Rewrites a resolved stack file, so that Compose runs it on one Engine as Swarm would on several.
+
+What `docker stack deploy` reads, and what it ignores, is in `cli/compose/convert/service.go` of https://github.com/docker/cli.
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import re
+from collections import Counter
+
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mark_external_secrets
+from splitbrain.harness.clusters.docker.copies.hosts.placements import check_host_count
+from splitbrain.harness.clusters.docker.copies.hosts.tasks import divide_into_tasks
+from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
+from splitbrain.harness.core.records.hosts import Hosting
+from splitbrain.harness.core.records.restarts import ANY_EXIT, ON_FAILURE
+
+IGNORED_KEYS = (
+    "cgroup_parent", "container_name", "depends_on", "devices", "domainname", "external_links", "ipc", "links", "mac_address",
+    "network_mode", "pid", "privileged", "restart", "security_opt", "shm_size", "tmpfs", "userns_mode",
+)  # fmt: skip
+
+
+def translate_stack(model: Model, count: int) -> Hosting:
+    """Rewrite the project in place, and return where its services run. `count` is the number of hosts, or 0 if that is not known."""
+    model.update(json.loads(json.dumps(model)))  # YAML's anchors may have made several services share one object
+    stacks = _guess_stack_names(model)
+    for name, service in model["services"].items():
+        _set_restart_policy(service)
+        for key in IGNORED_KEYS:
+            service.pop(key, None)
+        _add_names(service, [name, *(f"{stack}_{name}" for stack in stacks)])
+        _mount_configs(service, model["configs"])
+    if made_up := mark_external_secrets(model):
+        model.setdefault(NOTES, []).append(f"external secrets have made-up values in the copy: {', '.join(made_up)}")
+    return check_host_count(Hosting(True, count, divide_into_tasks(model, stacks[0], count)))
+
+
+def _guess_stack_names(model: Model) -> list[str]:
+    """Return the names under which the stack may be deployed, the likeliest first. Only host names such as shop_db can tell."""
+    settings = [[each.get(key) for key in ("environment", "command", "entrypoint", "healthcheck")] for each in model["services"].values()]
+    services = "|".join(map(re.escape, model["services"]))
+    mentions = re.findall(rf"(tasks\.)?\b([a-z0-9][a-z0-9_-]*?)_(?:{services})(?![\w-])(:\d)?", json.dumps(settings))
+    certain = Counter(stack for tasks, stack, port in mentions if tasks or port)
+    return list(dict.fromkeys([*(stack for stack, _ in certain.most_common()), model["name"], *(stack for _, stack, _ in mentions)]))
+
+
+def _set_restart_policy(service: Model) -> None:
+    """Swarm restarts a task however it ends, unless its policy says otherwise. Without one, it heeds only `restart: on-failure`."""
+    deploy = service.setdefault("deploy", {})
+    name, _, attempts = str(service.get("restart", "")).partition(":")
+    given = deploy.get("restart_policy") or ({"condition": name, "max_attempts": attempts} if name == ON_FAILURE else {})
+    is_job = str(deploy.get("mode")).endswith("-job")
+    condition = given.get("condition") or ANY_EXIT
+    policy: Model = {"condition": ON_FAILURE if is_job and condition == ANY_EXIT else condition}
+    if policy["condition"] == ON_FAILURE and int(given.get("max_attempts") or 0):  # Docker has no limit for the other conditions
+        policy["max_attempts"] = int(given["max_attempts"])
+    deploy["restart_policy"] = policy
+
+
+def _add_names(service: Model, names: list[str]) -> None:
+    """Give a service Swarm's names for it and its tasks. Swarm chooses all addresses."""
+    service["networks"] = {
+        key: {"aliases": list(dict.fromkeys([*settings.get("aliases", ()), *names, *(f"tasks.{name}" for name in names)]))}
+        for key, settings in (service.get("networks") or {"default": {}}).items()
+    }
+
+
+def _mount_configs(service: Model, configs: Model) -> None:
+    """Turn configs with a file into the mounts that Compose 2 makes of them. Compose 1 would ignore them."""
+    for use in list(service.get("configs", ())):
+        if file := configs.get(use["source"], {}).get("file"):
+            service["configs"].remove(use)
+            target = posixpath.join("/", use.get("target") or use["source"])
+            service.setdefault("volumes", []).append({"type": "bind", "source": file, "target": target, "read_only": True})

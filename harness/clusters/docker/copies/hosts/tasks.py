@@ -1,0 +1,166 @@
+"""Gives each task of a stack what is its own under Swarm: the values of its templates, and the volumes of its host.
+
+Replicas that differ in these become services of their own, db-1, db-2 and so on. The others stay replicas of one service.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+import os
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
+from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.hosts.placements import (
+    EVERY_HOST,
+    Tie,
+    classify_mount,
+    classify_mounts,
+    find_tie,
+    list_constraints,
+    read_update,
+)
+from splitbrain.harness.clusters.docker.copies.hosts.templates import TEMPLATE, fill_templates, list_template_values, make_id
+from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
+from splitbrain.harness.clusters.docker.copies.project.data_services import list_data_services
+from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
+from splitbrain.harness.core.records.hosts import Placement
+
+USUAL_HOSTS, MAX_GLOBAL_TASKS = 3, 7  # for a global data service: if the user has given no number of hosts, and at most
+SWARM_ONLY_KEYS = ("endpoint_mode", "mode", "placement", "rollback_config", "update_config")  # of `deploy`
+
+
+class _Task(NamedTuple):
+    """One service of the copy. `place` is equal for those that find the same local files; "" if it may run beside any other."""
+
+    name: str
+    slot: str
+    tie: Tie
+    place: str
+
+
+def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placement]:
+    """Replace the project's services by those of the copy, and return their placements."""
+    originals, data_services = model["services"], list_data_services(model["services"])
+    ties = {name: find_tie(service, count) for name, service in originals.items()}
+    hosts = _name_hosts(list(ties.values()), count)
+    services, placements, places = {}, {}, {}
+    for name, original in originals.items():
+        tasks = list(_list_tasks(model, name, ties[name], hosts if name in data_services else [EVERY_HOST]))
+        for task in tasks:
+            service = services[task.name] = copy.deepcopy(original)
+            node_name = re.sub(r"[^\w.-]+", "-", task.tie.host or f"host-{task.slot}")
+            _fill_service(service, model["volumes"], list_template_values(f"{stack}_{name}", task.slot, node_name))
+            placements[task.name], places[task.name] = _describe(model, name, service, task, len(tasks)), task.place
+            for key in SWARM_ONLY_KEYS:
+                service["deploy"].pop(key, None)
+            if len(tasks) > 1:
+                service["deploy"].pop("replicas", None)
+                service.pop("scale", None)
+        if len(tasks) > 1:
+            model.setdefault(NOTES, []).append(f"the tasks of {name} are services of the copy: {', '.join(task.name for task in tasks)}")
+    model["services"] = services
+    _separate_storage(model, places)
+    return placements
+
+
+def _name_hosts(ties: Sequence[Tie], count: int) -> list[str]:
+    """Return all hosts, with the names that the file has for them."""
+    named = list(dict.fromkeys(tie.host for tie in ties if tie.host and not tie.is_by_label))
+    return [*named, *(f"host-{number + 1}" for number in range(len(named), count or USUAL_HOSTS))][:MAX_GLOBAL_TASKS]
+
+
+def _list_tasks(model: Model, name: str, tie: Tie, hosts: Sequence[str]) -> Iterator[_Task]:
+    """Yield a service's tasks. A global one without constraints runs on `hosts`."""
+    service, taken = model["services"][name], model["services"]
+    if service["deploy"].get("mode") == "global":
+        ties = [tie] if tie.host else list(map(Tie, hosts))
+        for number, own in enumerate(ties, 1):
+            yield _Task(_choose_name(name, number, taken) if ties[1:] else name, make_id(own.host), own, own.host)
+        return
+    replicas = count_replicas(service)
+    if replicas > 1 and tie.is_by_label:  # then several hosts have that label
+        tie = Tie()
+    if replicas <= 1 or not _do_tasks_differ(service, model["volumes"]):
+        yield _Task(name, "1", tie, tie.host)
+        return
+    for number in range(1, replicas + 1):
+        own_name = _choose_name(name, number, taken)
+        yield _Task(own_name, str(number), tie, tie.host or own_name)
+
+
+def _choose_name(service: str, number: int, taken: Model) -> str:
+    name = f"{service}-{number}"
+    return _choose_name(f"{service}-task", number, taken) if name in taken else name
+
+
+def _do_tasks_differ(service: Model, volumes: Model) -> bool:
+    has_templates = TEMPLATE.search(json.dumps([service.get("hostname"), service.get("environment"), service.get("volumes")]))
+    return bool(has_templates) or any(classify_mount(mount, volumes) != "new" for mount in _list_writable_mounts(service))
+
+
+def _list_writable_mounts(service: Model) -> list[Model]:
+    return [mount for mount in service.get("volumes", ()) if mount.get("source") and not mount.get("read_only")]
+
+
+def _fill_service(service: Model, volumes: Model, values: dict[str, str]) -> None:
+    """Fill in a task's templates. A volume with one in its name becomes a volume for each value."""
+    if "hostname" in service:
+        service["hostname"] = fill_templates(service["hostname"], values)
+        for settings in service["networks"].values():
+            settings["aliases"] = list(dict.fromkeys([*settings["aliases"], service["hostname"]]))
+    variables = service.get("environment") or {}
+    variables.update({key: fill_templates(value, values) for key, value in variables.items() if isinstance(value, str)})
+    for mount in service.get("volumes", ()):
+        mount["target"] = fill_templates(mount["target"], values)
+        if mount["type"] == "bind":
+            mount["source"] = fill_templates(mount["source"], values)
+        elif TEMPLATE.search(definition := json.dumps(volumes.get(mount.get("source"), {}))):
+            filled = fill_templates(definition, values)
+            mount["source"] = f"{mount['source']}-{make_id(filled)[:6]}"
+            volumes[mount["source"]] = json.loads(filled)
+
+
+def _describe(model: Model, name: str, service: Model, task: _Task, tasks: int) -> Placement:
+    update, volumes = read_update(service), model["volumes"]
+    common = [mount for mount in _list_writable_mounts(service) if mount in _list_writable_mounts(model["services"][name])]
+    has_common_volume = any(classify_mount(mount, volumes) == "local" for mount in common)
+    return Placement(
+        name,
+        task.tie.host,
+        task.tie.is_by_label,
+        list_constraints(service),
+        classify_mounts(service, volumes),
+        has_service_address=service["deploy"].get("endpoint_mode") != "dnsrr",
+        may_share_volume=tasks > 1 and not task.tie.host and not update.is_exclusive and has_common_volume,
+        update=update,
+    )
+
+
+def _separate_storage(model: Model, places: dict[str, str]) -> None:
+    """Give each place its own instance of a volume or folder that is local to a host. The first keeps the original."""
+    owners: dict[str, list[str]] = {}  # volume or folder -> the places that have it
+    for name, service in model["services"].items():
+        for mount in service.get("volumes", ()):
+            if not places[name] or not _is_per_host(mount, model["volumes"]):
+                continue
+            source = mount["source"]
+            known = owners.setdefault(source, [])
+            if places[name] not in known:
+                known.append(places[name])
+            if index := known.index(places[name]):
+                mount["source"] = f"{source}-on-host-{index + 1}"
+                if mount["type"] == "volume":
+                    model["volumes"][mount["source"]] = {"name": f"{model['volumes'][source]['name']}-on-host-{index + 1}"}
+
+
+def _is_per_host(mount: Model, volumes: Model) -> bool:
+    """Where the file does not tell, a server's data is taken to be its host's own, and other files to be the same everywhere."""
+    storage = classify_mount(mount, volumes)
+    if storage != "unknown":
+        return storage == "local" and mount["source"] in volumes
+    is_file = mount["type"] == "bind" and os.path.isfile(unescape_dollars(mount["source"]))
+    return not mount.get("read_only") and not is_file and bool(DATA_PATH.search(mount["target"]))

@@ -1,0 +1,184 @@
+"""A stack file is told from a Compose file, and its copy gets what Swarm would give it."""
+
+import json
+import stat
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import write_made_up_secrets
+from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
+from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.records.hosts import Update
+
+DB = {"image": "redis", "volumes": ["data:/data:rw"]}
+SOURCE = CopySource(("/shop/stack.yaml",))
+
+
+def make_model(services, **sections):
+    model = json.loads(json.dumps({"name": "shop", "services": services, "volumes": {"data": {}}, **sections}))
+    normalize_model(model, Path("/shop"))
+    return model
+
+
+def translate(services, hosts=0, read_as="stack", **sections):
+    model = make_model(services, **sections)
+    return model, choose_reading(model, CopySource(SOURCE.files, read_as=read_as, hosts=hosts), lambda: False).adapt(model)
+
+
+def constrain(*constraints, **deploy):
+    return {**DB, "deploy": {"placement": {"constraints": list(constraints)}, **deploy}}
+
+
+def list_volumes(model):
+    return [model["volumes"][service["volumes"][0]["source"]]["name"] for service in model["services"].values()]
+
+
+@pytest.mark.parametrize(
+    ("service", "sections", "is_stack"),
+    [
+        (constrain("node.role == worker"), {}, True),
+        ({**DB, "deploy": {"mode": "global"}}, {}, True),
+        ({**DB, "networks": {"back": {}}}, {"networks": {"back": {"driver": "overlay"}}}, True),
+        ({**DB, "secrets": [{"source": "key"}]}, {"secrets": {"key": {"external": True}}}, True),
+        ({**DB, "hostname": "db{{.Task.Slot}}"}, {}, True),
+        ({**DB, "deploy": {"replicas": 2, "mode": "replicated", "placement": {}, "restart_policy": {"condition": "any"}}}, {}, False),
+        ({**DB, "environment": {"FORMAT": "{{.Name}}"}}, {"secrets": {"unused": {"external": True}}}, False),
+    ],
+)
+def test_only_what_compose_does_not_read_makes_a_stack(service, sections, is_stack):
+    model = make_model({"db": service}, **sections)
+    reading = choose_reading(model, SOURCE, lambda: False)
+    assert (reading.is_stack, bool(reading.says)) == (is_stack, is_stack)
+    assert not choose_reading(model, SOURCE, lambda: True).is_stack
+    assert not choose_reading(model, CopySource(SOURCE.files, read_as="compose"), lambda: False).is_stack
+    assert choose_reading(model, CopySource(SOURCE.files, read_as="stack"), lambda: True).is_stack
+
+
+def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
+    model = make_model({"db": DB})
+    assert not choose_reading(model, SOURCE, lambda: pytest.fail("asked")).adapt(model)
+    assert model == make_model({"db": DB})
+
+
+@pytest.mark.parametrize(
+    ("settings", "policy"),
+    [
+        ({}, {"condition": "any"}),
+        ({"restart": "no"}, {"condition": "any"}),
+        ({"restart": "on-failure:3"}, {"condition": "on-failure", "max_attempts": 3}),
+        ({"restart": "always", "deploy": {"restart_policy": {"condition": "none"}}}, {"condition": "none"}),
+        ({"deploy": {"restart_policy": {"delay": "5s", "max_attempts": 3}}}, {"condition": "any"}),
+        ({"deploy": {"mode": "replicated-job"}}, {"condition": "on-failure"}),
+    ],
+)
+def test_swarm_restarts_by_default_and_in_no_order(settings, policy):
+    model, _ = translate({"db": DB, "app": {"image": "app", "depends_on": {"db": {}}, "container_name": "app", **settings}})
+    app = model["services"]["app"]
+    assert app["deploy"]["restart_policy"] == policy
+    assert app.keys().isdisjoint(["restart", "depends_on", "container_name"])
+
+
+def test_replicas_get_their_own_volumes_templates_and_swarms_names():
+    db = {**DB, "hostname": "db{{.Task.Slot}}", "environment": {"OF": "{{ .Service.Name }}"}, "deploy": {"replicas": 2}}
+    model, hosting = translate({"db": db, "app": {"image": "app", "command": ["serve", "tasks.prod_db"], "deploy": {"replicas": 3}}})
+    first, second, app = model["services"].values()
+    assert (first["hostname"], second["hostname"], second["environment"]) == ("db1", "db2", {"OF": "prod_db"})
+    assert first["volumes"][0]["source"] != second["volumes"][0]["source"]
+    assert {"db", "tasks.db", "prod_db", "tasks.prod_db", "db2"} <= set(second["networks"]["default"]["aliases"])
+    assert ("replicas" in first["deploy"], app["deploy"]["replicas"]) == (False, 3)
+    assert hosting.expand(["db", "app", "typo"]) == ("db-1", "db-2", "app", "typo")
+    assert hosting.placements["db-1"].may_share_volume
+
+
+@pytest.mark.parametrize(
+    ("services", "hosts", "volumes"),
+    [
+        ({"a": constrain("node.hostname == h1"), "b": constrain("node.hostname == h2")}, 0, 2),
+        ({"a": constrain("node.hostname == h1"), "b": constrain("node.hostname==h1")}, 0, 1),
+        ({"db": constrain("node.hostname == h1", replicas=2)}, 0, 1),
+        ({"db": constrain("node.labels.db == true", replicas=2)}, 0, 2),
+        ({"db": constrain(replicas=2)}, 1, 1),
+        ({"db": constrain(mode="global")}, 0, 3),
+        ({"db": constrain(mode="global")}, 2, 2),
+    ],
+)
+def test_each_host_has_its_own_instance_of_a_local_volume(services, hosts, volumes):
+    assert len(set(list_volumes(translate(services, hosts)[0]))) == volumes
+
+
+def test_a_template_in_its_name_gives_each_replica_a_volume_even_on_one_host():
+    model, hosting = translate({"db": constrain(replicas=2)}, 1, volumes={"data": {"name": "data-{{.Task.Slot}}"}})
+    assert list_volumes(model) == ["data-1", "data-2"]
+    assert not hosting.placements["db-1"].may_share_volume
+
+
+@pytest.mark.parametrize(
+    ("constraint", "hosts", "is_tied"),
+    [
+        ("node.hostname == h1", 0, True),
+        ("node.labels.disk == ssd", 0, True),
+        ("node.hostname != h1", 0, False),
+        ("node.platform.os == linux", 0, False),
+        ("node.role == manager", 0, False),
+        ("node.role == manager", 2, True),
+        ("node.role == worker", 3, False),
+        ("node.hostname != h1", 1, True),
+    ],
+)
+def test_which_constraints_tie_a_service_to_a_host(constraint, hosts, is_tied):
+    assert bool(translate({"db": constrain(constraint)}, hosts)[1].placements["db"].host) == is_tied
+
+
+@pytest.mark.parametrize(
+    ("volume", "storage"),
+    [
+        ({}, "local"),
+        ({"external": True}, "unknown"),
+        ({"driver": "rexray"}, "shared"),
+        ({"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/db"}}, "shared"),
+        ({"driver_opts": {"type": "none", "o": "bind", "device": "/mnt/db"}}, "unknown"),
+    ],
+)
+def test_what_a_task_finds_on_another_host(volume, storage):
+    _, hosting = translate({"db": {"image": "redis", "volumes": ["data:/data/:rw", "/tmp", "/srv:/srv:rw"]}}, volumes={"data": volume})
+    assert hosting.placements["db"].mounts == {"/data": storage, "/tmp": "new", "/srv": "unknown"}
+
+
+def test_the_settings_of_an_update():
+    _, hosting = translate({"db": constrain(update_config={"order": "start-first", "parallelism": 0, "delay": "1m30s"})})
+    assert hosting.placements["db"].update == Update("start-first", 0, 90.0)
+
+
+def test_an_external_secret_gets_one_readable_value_in_all_copies(tmp_path):
+    values = []
+    for folder in (tmp_path / "first", tmp_path / "second"):
+        folder.mkdir()
+        model, _ = translate({"db": {**DB, "secrets": [{"source": "key"}]}}, secrets={"key": {"external": True}})
+        isolated = isolate_model(model, SOURCE, "abc123").model
+        write_made_up_secrets(isolated, folder)
+        file = Path(isolated["secrets"]["key"]["file"])
+        assert file.parent == folder
+        assert file.stat().st_mode & stat.S_IROTH
+        values.append(file.read_text())
+    assert values[0] == values[1] != ""
+
+
+def test_labels_name_the_hosts_of_a_compose_file():
+    services = {name: {**DB, "labels": {"splitbrain.host": name}} for name in "abc"}
+    model, hosting = translate(services, read_as="")
+    assert (hosting.is_stack, [each.host for each in hosting.placements.values()]) == (False, ["a", "b", "c"])
+    assert model == make_model(services)
+    with pytest.raises(UsageError, match="3 hosts"):
+        translate(services, 2, read_as="")
+    with pytest.raises(UsageError, match="--hosts"):
+        translate({"db": DB}, 2, read_as="")
+
+
+def test_the_file_of_one_host_is_refused_with_the_way_by_labels():
+    with pytest.raises(UsageError) as refusal:
+        isolate_model(make_model({"db": {**DB, "network_mode": "host"}}), SOURCE, "abc123")
+    assert "splitbrain.host" in refusal.value.way_out
