@@ -24,6 +24,8 @@ from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
+from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import write_made_up_secrets
+from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
 from splitbrain.harness.clusters.docker.copies.isolation.command_gate import gate_commands, refuse_ungated_commands
@@ -32,7 +34,7 @@ from splitbrain.harness.clusters.docker.copies.isolation.host_files import PathF
 from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply, name_default_images
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.isolation.networks import check_host_is_outside, check_subnets_are_free, count_replicas
-from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
+from splitbrain.harness.clusters.docker.copies.isolation.original import OriginalSurvey, survey_original
 from splitbrain.harness.clusters.docker.copies.isolation.resolver import name_resolver, start_resolver, use_resolver
 from splitbrain.harness.clusters.docker.copies.isolation.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Original, refuse_commands_on_original
@@ -111,6 +113,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
+                write_made_up_secrets(form.model, folder)
                 _provide_images(supply, form, settings)
             followers = list_followers(blueprint.model["services"], blueprint.data_services)  # while all mounts have the long syntax
             copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy)
@@ -165,10 +168,18 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
             ensure_images(engine, None, settings.offline, say)
             return survey_engine_host(engine, copy_id, paths, source.folder)
 
+    def find_original() -> OriginalSurvey:
+        with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
+            return survey_original(engine, model, source)
+
     model = resolve_model(compose, source)
+    reading = choose_reading(model, source, lambda: bool(find_original().namesakes))
+    if reading.says:
+        say(reading.says)
+    hosting = reading.adapt(model)
+    source = msgspec.structs.replace(source, without=hosting.expand(source.without))
     settings.adapt(model)
-    with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
-        found = survey_original(engine, model, source)
+    found = find_original()
 
     def isolate(form: Model, related: Sequence[Bind] = ()) -> Blueprint:
         own_source = source
@@ -178,7 +189,8 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         isolated.advertised = list_advertised(form, source.set_up)
         return isolated
 
-    blueprint, change = design_change(compose, source, model, isolate) if source.change else (isolate(model), None)
+    blueprint, change = design_change(compose, source, model, isolate, reading.adapt) if source.change else (isolate(model), None)
+    blueprint.hosting = hosting
     project, *objects = blueprint.original
     original = Original(
         project,
@@ -242,6 +254,7 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         original_projects=blueprint.original_projects,
         original_folders=tuple(blueprint.original_folders),
         storage_differences=blueprint.storage_differences,
+        hosting=blueprint.hosting,
     )
 
 

@@ -38,10 +38,16 @@ class DesignedChange(NamedTuple):
     locks: Locks
 
 
-def design_change(compose: Compose, source: CopySource, model: Model, isolate: Isolate) -> tuple[Blueprint, DesignedChange]:
-    """Return the blueprint of the resolved project, and its change. Raise UsageError if either is refused."""
+def design_change(
+    compose: Compose, source: CopySource, model: Model, isolate: Isolate, adapt: Callable[[Model], object]
+) -> tuple[Blueprint, DesignedChange]:
+    """Return the blueprint of the resolved project, and its change. Raise UsageError if either is refused.
+
+    `adapt` does to the changed project what has been done to `model`.
+    """
     name = os.path.basename(source.change)
     resolved = resolve_model(compose, replace(source, files=(*source.files, source.change)))
+    adapt(resolved)
     steps = read_steps(source.change, resolved["services"])
     check_change(source.change, model, resolved, steps)
     changed_model = align_volume_keys(model, resolved)

@@ -48,7 +48,7 @@ def design(tmp_path):
         def isolate(model, related):
             return isolate_model(model, source, "abc123", required=(), related_binds=related)
 
-        running, change = design_change(compose, source, resolve_model(compose, source), isolate)
+        running, change = design_change(compose, source, resolve_model(compose, source), isolate, lambda model: None)
         for service in running.model["services"].values():
             service.setdefault("volumes", []).append(ADDED_DISK)
         in_legacy_syntax = merge_change(running, change.blueprint, change.replaced, is_legacy=True)
