@@ -79,7 +79,7 @@ class Assessment:
                 self._list_untestable_rows(record, service, error)
                 continue
             record.services.append(service.describe())
-            record.parts += [list_row(self._request, service.name, failure, decision) for failure in list_failures(self._request.plan)]
+            record.parts += [list_row(self._request, service.name, failure, decision) for failure in list_failures(self._stage.located)]
             obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:
@@ -92,7 +92,7 @@ class Assessment:
         nodes = service.system.serving
         record.services.append(AssessedService(service.name, service.system.title, nodes, service.cache))
         layout = Layout(nodes, primaries=1, fails_over=False, failover_s=0.0)  # it only chooses the rows' words
-        for failure in list_failures(self._request.plan):
+        for failure in list_failures(self._stage.located):
             says = failure.describe(layout)
             unwanted = explain_unwanted(self._request, failure)
             record.parts.append(
