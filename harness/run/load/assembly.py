@@ -176,7 +176,14 @@ def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clien
         clients.forget_sessions()  # `up` starts the project's applications anew too
         await second_set_up.run()
 
+    async def after_emptying(is_total: bool) -> None:
+        if is_total:
+            clients.forget_sessions()
+        await second_set_up.restore("the start of a new task", is_total)
+
     recreator.after_up = after_up
+    if (editor := inputs.running.cluster.editor) is not None:
+        editor.after_emptying = after_emptying
     if (applier := inputs.running.cluster.applier) is not None:
         inputs.events.emit(ChangePending())
         applier.follower = ChangedSystem(inputs.setup.plan, inputs.running, inputs.events, second_set_up, clients.forget_sessions)
