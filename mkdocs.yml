@@ -64,6 +64,7 @@ nav:
       - guides/platforms.md
   - Test a project:
       - guides/copies.md
+      - guides/hosts.md
       - concepts/verdicts.md
       - guides/apply-a-fix.md
       - concepts/safety.md
