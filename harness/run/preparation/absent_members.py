@@ -10,19 +10,26 @@ from splitbrain.harness.clusters.survey.services import get_service_name
 from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.records.hosts import HOST_LABEL
 from splitbrain.harness.run.preparation import late_members
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
+
+OTHER_HOSTS_HINT = f"test a copy of all hosts' services in one Compose file, each with the label {HOST_LABEL}: NAME"
 
 
 def list_absent_members(plan: Plan, project: ProjectReport, systems: Iterable[SystemReport]) -> list[UntestedService]:
     """Return each member that these systems lack once. `plan` has the user's selection, and the copy."""
     reasons: dict[str, str] = {}
+    remote: set[str] = set()
     for system in systems:
         for host in system.absent_members:
             container = next((each for each in project.containers.values() if has_name(each, host)), None)
             if host in project.down:
                 reasons[_name_stopped(host, project)] = _describe_missing_host(host, system, project)
+            elif container is None and _is_on_other_host(host, system, project):
+                reasons[host] = f"{system.system} lists it as a member, and it seems to run on another host"
+                remote.add(host)
             elif container is None and not _may_be_left_out(plan, host):
                 reasons[host] = _describe_missing_host(host, system, project)
             elif container is not None and _is_meant_as_member(container, system, project):
@@ -31,7 +38,7 @@ def list_absent_members(plan: Plan, project: ProjectReport, systems: Iterable[Sy
         ended = [name for name in list_ended_jobs(plan, project) if name in plan.copy.folder_owners]
         reasons |= dict.fromkeys(ended, "it has a server's data folder, but has exited with code 0")
     hint = f"repair it, or leave it out: {format_selection_without(plan, project, reasons)}"
-    return [UntestedService(name, why, gap="member", way_out=hint) for name, why in reasons.items()]
+    return [UntestedService(name, why, gap="member", way_out=OTHER_HOSTS_HINT if name in remote else hint) for name, why in reasons.items()]
 
 
 def list_ended_jobs(plan: Plan, project: ProjectReport) -> list[str]:
@@ -53,6 +60,12 @@ def _name_stopped(container: str, project: ProjectReport) -> str:
     """Return its service, since each copy's container has another name; unless that service has other containers which run."""
     service = project.down[container]
     return container if service in map(get_service_name, project.containers.values()) else service
+
+
+def _is_on_other_host(host: str, system: SystemReport, project: ProjectReport) -> bool:
+    """Servers on their host's network know each other by the hosts' addresses, so no selection of containers has left this one out."""
+    is_local = host == "localhost" or host.startswith("127.") or host == "::1"
+    return not is_local and any("host" in project.containers[row.node].networks for row in system.nodes if row.node in project.containers)
 
 
 def _may_be_left_out(plan: Plan, host: str) -> bool:

@@ -1,5 +1,7 @@
 """A system's place on its hosts decides which hosts the rows take, and what Swarm's rows do."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
@@ -8,8 +10,10 @@ from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.records.hosts import Hosting, Placement, Update
+from splitbrain.harness.run.preparation.absent_members import list_absent_members
 from splitbrain.harness.run.preparation.hosts import survey_hosts
 from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport
+from splitbrain.harness.store.plan import Plan
 
 
 def design(failure, hosts, is_stack=False, count=0, storage="local", service="", **placed):
@@ -97,3 +101,13 @@ def test_an_update_follows_its_settings():
     ]
     assert list_targets(design("update", tasks, is_stack=True)) == [["db1"]]
     assert design("update", tasks, is_stack=True, storage="new").lines[0]["data"] == "/data,/scratch"
+
+
+@pytest.mark.parametrize(
+    ("network", "member", "is_gap"), [("host", "10.0.0.2", True), ("host", "127.0.0.1", False), ("shop", "10.0.0.2", False)]
+)
+def test_selecting_services_does_not_leave_out_the_members_on_other_hosts(network, member, is_gap):
+    system = SystemReport("redis", "Redis", [NodeRow("n1", "db", "primary")], absent_members=[member])
+    project = SimpleNamespace(containers={"n1": Container(name="db", service="db", networks={network: ""})}, down={})
+    gaps = list_absent_members(Plan("", compose="shop", service=["db"]), project, [system])
+    assert [(each.name, each.gap) for each in gaps] == ([(member, "member")] if is_gap else [])
