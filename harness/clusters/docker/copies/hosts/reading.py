@@ -32,7 +32,7 @@ def choose_reading(model: Model, source: CopySource, is_run_by_compose: Callable
     if source.read_as:
         is_stack = source.read_as == STACK
         return Reading(is_stack, source.hosts, f"reading {file} as a Swarm stack" if is_stack else "")
-    sign = find_stack_sign(model)
+    sign = find_stack_sign(model, source.files)
     if not sign:
         return Reading(False, source.hosts)
     if is_run_by_compose():

@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.records.hosts import Update
 
 DB = {"image": "redis", "volumes": ["data:/data:rw"]}
-SOURCE = CopySource(("/shop/stack.yaml",))
+SOURCE = CopySource(("/shop/compose.yaml",))
 
 
 def make_model(services, **sections):
@@ -56,6 +56,13 @@ def test_only_what_compose_does_not_read_makes_a_stack(service, sections, is_sta
     assert not choose_reading(model, SOURCE, lambda: True).is_stack
     assert not choose_reading(model, CopySource(SOURCE.files, read_as="compose"), lambda: False).is_stack
     assert choose_reading(model, CopySource(SOURCE.files, read_as="stack"), lambda: True).is_stack
+
+
+@pytest.mark.parametrize(
+    ("name", "is_stack"), [("docker-stack.yml", True), ("stack.yaml", True), ("docker-compose.swarm.yml", True), ("elk-stack.yml", False)]
+)
+def test_a_stack_without_such_settings_is_told_by_its_name(name, is_stack):
+    assert choose_reading(make_model({"db": DB}), CopySource((f"/swarm/{name}",)), lambda: False).is_stack == is_stack
 
 
 def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
