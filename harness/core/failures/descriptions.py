@@ -209,7 +209,7 @@ HOST_ISOLATION = Description(
 )
 
 RESCHEDULE = Description(
-    "Only in a stack: the primary's task is killed, and returns 20 s later without its local volumes, as on another host.",
+    "Only in a stack: the primary's task is killed, and returns 15 s later without its local volumes, as on another host.",
     details="""
     Swarm needs about that long, or longer, to replace the task of a lost host. If nothing has taken over by then, the replicas may copy
     the empty primary. The row is not played if the service is [tied to a host](../guides/hosts.md#say-which-services-share-a-host), or if

@@ -11,7 +11,7 @@ HOST_LABEL = "splitbrain.host"
 STACK, COMPOSE = "stack", "compose"  # the values of --read-as
 RESCHEDULE, STOP_FIRST, START_FIRST = "reschedule", "stop-first", "start-first"  # how Swarm replaces a task
 WEAK_HOST_STEP = "weak-host"  # the name of the step that takes a `WeakHost` away
-RESCHEDULE_S = 20.0  # about the least that Swarm needs to replace the task of a lost host
+RESCHEDULE_S = 15.0  # about the least that Swarm needs to replace the task of a lost host
 NO_HOSTS = f"nothing says which services share a host, as the label {HOST_LABEL} would"
 NO_STACK = "it is no Swarm stack"
 # What a task finds at a mount point. "local": the same files, but only on the same host. "shared": the same files on any host.
