@@ -59,6 +59,7 @@ class SwarmLab:
     def __init__(self, folder: Path) -> None:
         self._folder, self._name = folder, f"sblab{secrets.token_hex(2)}"
         self._switch = f"{self._name}-lan"
+        self._engine_folder = run("docker", "info", "--format", "{{.DockerRootDir}}")
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def get_url(self, host: str) -> str:
@@ -98,7 +99,9 @@ class SwarmLab:
         (home / "etc").mkdir(parents=True, exist_ok=True)
         settings = {"data-root": f"{home}/data", "hosts": [self.get_url(host)], "cgroup-parent": f"/{namespace}", "dns": [f"{SUBNET}.254"]}
         (home / "etc" / "daemon.json").write_text(json.dumps(settings))
-        script = f"hostname {host}; mount -t tmpfs run /run; mount --bind {home}/etc /etc/docker; mount --make-rshared /"
+        # The new namespace has copies of this machine's mounts, which would keep the disks of its Engine's containers busy.
+        release = f"findmnt -rno TARGET | grep ^{self._engine_folder}/ | sort -r | xargs -rn1 umount --lazy || true"
+        script = f"{release}; hostname {host}; mount -t tmpfs run /run; mount --bind {home}/etc /etc/docker; mount --make-rshared /"
         enter = ["nsenter", f"--net=/run/netns/{namespace}", "unshare", "--pid", "--kill-child", "--mount-proc", "--uts"]
         with open(home / "dockerd.log", "ab") as log:
             self._running[host] = subprocess.Popen(

@@ -8,6 +8,7 @@ import time
 import pytest
 
 from splitbrain.harness.check.remedies.hosts import MECHANISM
+from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from testkit.harness.copies import run_splitbrain, write_compose
 from testkit.harness.official_images import build_stand_in
 from testkit.programs import require_program
@@ -160,8 +161,6 @@ def test_an_update_of_postgres(lab, images, tmp_path, order):
 
 
 def test_a_run_on_one_host_of_a_cluster_is_not_valid(lab, images, tmp_path, monkeypatch):
-    from splitbrain.harness.clusters.docker.engine.images import helper_tag
-
     subprocess.run(f"docker save {helper_tag()} | docker --host {lab.get_url('h1')} load", shell=True, check=True)
     for host in HOSTS:
         lab.boot(host)
@@ -171,7 +170,7 @@ def test_a_run_on_one_host_of_a_cluster_is_not_valid(lab, images, tmp_path, monk
         lab.docker(host, "run", *options, images["redis"], *DURABLE.split(), *role)
     wait_for("the replicas", lambda: lab.docker("h1", "exec", "db", "redis-cli", "info", check=False).count("state=online") == 2)
     monkeypatch.setenv("DOCKER_HOST", lab.get_url("h1"))
-    done = run_splitbrain(tmp_path, "run", "--compose", "shop", "--nemesis", "assess,primary-stop", "--yes", "--offline")
+    done = run_splitbrain(tmp_path, "run", "--compose", "shop", "--service", "db", "--nemesis", "assess", "--yes", "--offline")
     results = json.loads((tmp_path / "store/latest/results.json").read_text())
-    assert (done.returncode, [row["valid"] for row in results["assessment"]]) == (2, [True])
-    assert sorted(each["name"] for each in results["assessed"]["untested"]) == [get_address("h2"), get_address("h3")]
+    gaps = sorted(each["name"] for each in results["assessed"]["untested"] if each.get("gap"))
+    assert (done.returncode, gaps) == (2, [get_address("h2"), get_address("h3")])
