@@ -25,7 +25,7 @@ from splitbrain.checkers.monitors.explanation import explain_conflict
 from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OBJECT_NOUNS, OPERATION_KINDS, Act, acts_by_key
 from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
 from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
-from splitbrain.checkers.objects.conventions import fits_most_keys, suggest_opposite_order
+from splitbrain.checkers.objects.conventions import suggest_opposite_order
 from splitbrain.checkers.options import BUDGET_OPTION, KEYED_OPTION, validate_options
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.settings.options import Option
@@ -294,8 +294,7 @@ class PriorityQueue(Monitor):
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the opposite assumption about which value comes first."""
-        if not fits_most_keys(verdict):
-            yield suggest_opposite_order(self.smallest_first, "first=smallest", "first=largest")
+        yield suggest_opposite_order(self.smallest_first, "first=smallest", "first=largest")
 
     def rule(self) -> Rule:
         smallest = self.smallest_first

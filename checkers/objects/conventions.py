@@ -18,7 +18,6 @@ from splitbrain.harness.core.verdicts.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 REGISTERS = frozenset({"register", "cas-register"})
-MIN_KEYS_TO_CONFIRM, MAX_VIOLATED_SHARE = 200, 0.1
 
 
 def suggest_model_settings(model: Model, settings: Mapping[str, Any], nil: str, history: History, verdict: Verdict) -> Iterator[Otherwise]:
@@ -31,19 +30,11 @@ def suggest_model_settings(model: Model, settings: Mapping[str, Any], nil: str, 
         yield from _suggest_counter_start(settings.get("initial", 0), history, verdict)
     elif model.name == "mutex" and settings.get("holder", "process") == "process":
         yield Otherwise({"holder": "anyone"}, "assumes that only the holder of a lock may release it; if anyone may: -o holder=anyone")
-    elif fits_most_keys(verdict):
-        return
     elif model.name == "semaphore" and isinstance(permits := settings.get("permits"), int):
         more_permits = permits + max((_count_requested_permits(anomaly.witness) for anomaly in verdict.anomalies), default=1)
         yield Otherwise({"permits": more_permits}, f"assumes {permits} permits; if there are {more_permits}: -o permits={more_permits}")
     elif model.name == "priority-queue":
         yield suggest_opposite_order(settings.get("smallest_first", False), "smallest_first=true", "smallest_first=false")
-
-
-def fits_most_keys(verdict: Verdict) -> bool:
-    """Return whether so many keys are linearizable that they confirm the object's settings. Other settings would then violate most."""
-    keys: int = verdict.facts.get("keys", 0)
-    return keys >= MIN_KEYS_TO_CONFIRM and sum(verdict.counts.values()) <= MAX_VIOLATED_SHARE * keys
 
 
 def suggest_opposite_order(smallest_first: bool, smallest: str, largest: str) -> Otherwise:

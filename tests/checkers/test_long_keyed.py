@@ -128,3 +128,11 @@ def test_a_history_that_is_too_large_for_clocks_is_not_decoded(monkeypatch):
     large = with_table(History(generate_registers(random.Random(5), 20)))
     verdict = sequential.CausalRegister().check(large, CheckContext())
     assert verdict.valid == "unknown" and "memory limit" in verdict.reason and not large.is_decoded
+
+
+def test_many_sound_keys_do_not_confirm_the_number_of_permits():
+    calls = [(key, process) for key in range(300) for process in range(3 if key == 0 else 2)]
+    events = [(process, kind, {"key": key, "value": None}) for key, process in calls for kind in ("invoke", "ok")]
+    history = History([Op(index, index, process, kind, "acquire", value) for index, (process, kind, value) in enumerate(events)])
+    checker = objects.Linearizable("semaphore", permits=2)
+    assert [other.options for other in checker.otherwise(history, checker.check(history, CheckContext()))] == [{"permits": 3}]
