@@ -58,7 +58,7 @@ class LaneState:
     row          the one that it plays, as it was before that
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
-    company_ns   the wall clock when another lane was first at work during that row
+    company_ns   the wall clock when that row first had company
     peak_at      the time.monotonic() at which the peak of its start or row has begun; infinity while that is yet to come
     work_s       that of `Headroom` when it was started
     unfit        why its copy suits only the rows that start from a failover
@@ -167,7 +167,7 @@ class SideBySide:
                 state.is_leaving = True
                 state.lane.interrupt()
         for state in self._states:
-            if state.company_ns is None and any(other is not state and not other.is_idle for other in self._states):
+            if state.company_ns is None and self._has_company(state):
                 state.company_ns = time.time_ns()
 
     def _measure_load(self) -> None:
@@ -194,7 +194,7 @@ class SideBySide:
             return
         if self._is_copy_starting() and self._is_lane_wanted():  # a row would keep the next start from having room
             return
-        if not (rows := [row for row in rows if self._has_room_for(restarts_project(row))]):
+        if not (rows := self._list_fitting(rows)):
             return
         row = choose_row_of_lane(rows, state.last_row, self._is_lane_wanted() or self._is_copy_starting())
         state.row = state.last_row = row
@@ -203,6 +203,18 @@ class SideBySide:
         self._taken.add((row.service, row.failure))
         self._logbook.begin_row(row)
         state.lane.send(Attempt.begin(row, self._logbook.warned))
+
+    def _list_fitting(self, rows: list[Part]) -> list[Part]:
+        """Return those that have room now. A sequel does not overtake the row before it."""
+        unfitting = [row for row in rows if not self._has_room_for(restarts_project(row))]
+        return [row for row in rows if row not in unfitting and not any(is_sequel(row, other) for other in unfitting)]
+
+    def _has_company(self, state: LaneState) -> bool:
+        """Even an idle copy may tip the load. But a row that restarts the project often overloads a small machine by itself."""
+        others = [other for other in self._states if other is not state]
+        if state.row is not None and restarts_project(state.row):
+            return not all(other.is_idle for other in others)
+        return bool(others)
 
     def _is_lane_wanted(self) -> bool:
         staying = self._list_staying()

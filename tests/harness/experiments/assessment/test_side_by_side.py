@@ -444,6 +444,21 @@ def test_a_row_that_overloads_the_machine_beside_an_idle_copy_is_not_played_agai
 
 
 @pytest.mark.costly
+def test_an_idle_copy_may_have_overloaded_a_row_that_restarts_little(lanes, monkeypatch):
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
+    lanes.company, lanes.events = 0, {ROWS[2]: [OVERLOAD]}
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert [run["is_in_lane"] for run in list_runs(ROWS[2])] == [True, False]
+
+
+def test_a_new_address_waits_while_the_power_cut_has_no_room(monkeypatch):
+    period = object.__new__(side_by_side.SideBySide)
+    monkeypatch.setattr(period, "_has_room_for", lambda is_start: not is_start)
+    rows = [Part("db", failure, "") for failure in ("new-address", "clock-step", "power-cut")]
+    assert [row.failure for row in period._list_fitting(rows)] == ["clock-step"]
+
+
+@pytest.mark.costly
 def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
     def start_twin():
         record("start", rows=len(list(Path().glob("playing.*"))))
