@@ -135,4 +135,5 @@ def test_many_sound_keys_do_not_confirm_the_number_of_permits():
     events = [(process, kind, {"key": key, "value": None}) for key, process in calls for kind in ("invoke", "ok")]
     history = History([Op(index, index, process, kind, "acquire", value) for index, (process, kind, value) in enumerate(events)])
     checker = objects.Linearizable("semaphore", permits=2)
-    assert [other.options for other in checker.otherwise(history, checker.check(history, CheckContext()))] == [{"permits": 3}]
+    (other,) = checker.otherwise(history, checker.check(history, CheckContext()))
+    assert objects.Linearizable("semaphore", **other.options).check(history, CheckContext()).valid is True

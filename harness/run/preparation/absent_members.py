@@ -73,7 +73,8 @@ def _may_be_left_out(plan: Plan, host: str) -> bool:
     if plan.service or plan.containers or plan.label:
         return True
     stores = plan.copy.absent_stores if plan.copy is not None else {}
-    return any(name in stores or name == host.partition(".")[0] for name in plan.without)
+    without = plan.copy.hosting.expand(plan.without) if plan.copy is not None else plan.without
+    return any(name in stores or name == host.partition(".")[0] for name in without)
 
 
 def _is_meant_as_member(container: Container, system: SystemReport, project: ProjectReport) -> bool:

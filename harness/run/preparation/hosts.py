@@ -31,6 +31,7 @@ class _Roles:
         self.primaries = [row.name for row in self.rows if "primary" in row.role.split()]
         self.coordinators = list(system.coordination.coordinators)
         self.members = list(dict.fromkeys([*(row.name for row in system.nodes), *self.coordinators]))
+        self.voters = self.coordinators or self.members
         self.fails_over = system.fails_over and len(self.servers) > 1
 
 
@@ -47,10 +48,12 @@ def survey_hosts(hosting: Hosting, system: SystemReport | None, containers: Coll
     placements = {name: hosting.placements.get(each.service) or Placement(each.service) for name, each in by_name.items()}
     if hosting.is_stack:
         placements = _untie_groups(placements, roles)
+    elif not any(placements[name].host for name in roles.members):  # the labels are those of another system
+        return HostLayout()
     elif unlabelled := sorted({placements[name].service for name in roles.members if not placements[name].host}):
         problem = f"{system.system} has no host for {format_name_list(unlabelled)}, although other services have the label {HOST_LABEL}"
         raise UsageError(problem, way_out="give that label to each of its services")
-    spread = _spread_coordinators(placements, roles, hosting.count)
+    spread = _spread_voters(placements, roles, hosting.count)
     hosts = _group_by_host(placements | spread, roles, is_narrowed)
     layout = HostLayout(hosting.count, _describe_assumption(hosting, placements, roles, bool(spread)))
     if hosting.is_stack:
@@ -61,7 +64,7 @@ def survey_hosts(hosting: Hosting, system: SystemReport | None, containers: Coll
             tasks=tuple(sorted(tasks, key=lambda task: not task.is_primary)),
             behind_address=tuple(sorted(behind)) if system.coordination.are_monitors else (),
         )
-    if hosting.count == 1 or (not hosting.is_stack and not hosting.count and len({each.host for each in placements.values()}) == 1):
+    if hosting.count == 1 or (not hosting.is_stack and not hosting.count and len(hosts) == 1):
         return replace(layout, no_host=ONE_HOST)
     own = next((host for name in roles.primaries or roles.servers for host in hosts if name in host.servers), None)
     weak = next(_list_weak_hosts(sorted(hosts, key=lambda host: host != own), roles, by_name), None)
@@ -78,17 +81,18 @@ def _untie_groups(placements: Mapping[str, Placement], roles: _Roles) -> dict[st
     return {name: replace(each, host="", is_by_label=False) if each.host in groups else each for name, each in placements.items()}
 
 
-def _spread_coordinators(placements: Mapping[str, Placement], roles: _Roles, count: int) -> dict[str, Placement]:
-    """Return hosts for the coordinators, if there are so few that one must have half of them, and the file does not show which."""
-    total = len(roles.coordinators)
+def _spread_voters(placements: Mapping[str, Placement], roles: _Roles, count: int) -> dict[str, Placement]:
+    """Return hosts for the voters, if there are so few that one must have half of them, and the file does not show which."""
+    total = len(roles.voters) if roles.coordinators or roles.fails_over else 0
     if count < 2 or total < 2 or 2 * math.ceil(total / count) < total:
         return {}
-    held = Counter(placements[name].host for name in roles.coordinators if placements[name].host)
+    held = Counter(placements[name].host for name in roles.voters if placements[name].host)
     if 2 * max(held.values(), default=0) >= total:
         return {}
     named = list(dict.fromkeys(placements[name].host for name in (*roles.primaries, *roles.servers) if placements[name].host))
     hosts = [*named, *(f"host-{number + 1}" for number in range(len(named), count))][:count]
-    return {name: replace(placements[name], host=host) for name, host in zip(roles.coordinators, cycle(hosts))}
+    elsewhere = [name for name in roles.voters if placements[name].host not in hosts]
+    return {name: replace(placements[name], host=host) for name, host in zip(elsewhere, cycle(hosts))}
 
 
 def _group_by_host(placements: Mapping[str, Placement], roles: _Roles, is_narrowed: bool) -> list[SharedHost]:
@@ -108,10 +112,12 @@ def _list_weak_hosts(hosts: Sequence[SharedHost], roles: _Roles, containers: Map
     def list_services(host: SharedHost, names: Collection[str]) -> tuple[str, ...]:
         return tuple(containers[name].service for name in host.containers if name in names)
 
-    voters = roles.coordinators or roles.members
-    for host in hosts:
-        if 2 * len(held := list_services(host, voters)) >= len(voters):
-            yield WeakHost(host, "coordinators" if roles.coordinators else "members", held, len(voters))
+    # Where several primaries have no coordinator, they may be the only ones that vote, as in Redis Cluster.
+    are_primaries_voters = len(roles.primaries) > 1 and not roles.coordinators
+    for voters in [roles.primaries, roles.voters] if are_primaries_voters else [roles.voters]:
+        for host in hosts:
+            if 2 * len(held := list_services(host, voters)) >= len(voters):
+                yield WeakHost(host, "coordinators" if roles.coordinators else "members", held, len(voters))
     for host in hosts:
         if len(host.servers) == len(roles.servers):
             yield WeakHost(host, "servers", list_services(host, roles.servers), len(roles.servers))
@@ -138,7 +144,8 @@ def _describe_assumption(hosting: Hosting, placements: Mapping[str, Placement], 
     if any(each.is_by_label for each in members):
         clauses.append("each node label or role that its constraints ask for is on one host")
     if is_spread:
-        clauses.append("Swarm spreads the coordinators evenly, and does not move them during a failure")
+        voters = "coordinators" if roles.coordinators else "members"
+        clauses.append(f"Swarm spreads the {voters} evenly, and does not move them during a failure")
     elif any(each.host for each in members) and not all(each.host for each in members):
         clauses.append("a task without a host of its own is not on the one that fails")
     return ", and ".join(clauses)

@@ -51,8 +51,9 @@ def _list_absent(facts: Facts) -> Iterator[UntestedService]:
     plan, copy = facts.located, facts.located.copy
     if copy is None:
         return
+    without = copy.hosting.expand(plan.without)
     for name, why in copy.absent_stores.items():
-        yield UntestedService(name, why, gap="" if name in plan.without or plan.service else "store")
+        yield UntestedService(name, why, gap="" if name in without or plan.service else "store")
     # A server may open a port, and so count as started, and still fail before the survey.
     seen = {container.service for container in facts.project.containers.values()}
     for name in copy.data_services:

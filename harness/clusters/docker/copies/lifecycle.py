@@ -173,7 +173,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
             return survey_original(engine, model, source)
 
     model = resolve_model(compose, source)
-    reading = choose_reading(model, source, lambda: bool(find_original().namesakes))
+    reading = choose_reading(model, source, lambda: find_original().is_started_from_files)
     if reading.says:
         say(reading.says)
     hosting = reading.adapt(model)

@@ -16,10 +16,10 @@ from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport
 from splitbrain.harness.store.plan import Plan
 
 
-def design(failure, hosts, is_stack=False, count=0, storage="local", service="", **placed):
-    """Return a row for these containers and their hosts. db1 is the primary, and those named etcd are its coordinators."""
+def design(failure, hosts, is_stack=False, count=0, storage="local", service="", primaries=("db1",), **placed):
+    """Return a row for these containers and their hosts. Those named etcd are its coordinators."""
     servers, coordinators = ([name for name in hosts if name.startswith(kind)] for kind in ("db", "etcd"))
-    rows = [NodeRow(name, name, "primary" if name == "db1" else "replica", data_folders=("/data/db",)) for name in servers]
+    rows = [NodeRow(name, name, "primary" if name in primaries else "replica", data_folders=("/data/db",)) for name in servers]
     rows += [NodeRow(name, name, "etcd", serves=False) for name in coordinators]
     system = SystemReport("postgres", "PostgreSQL", rows, coordination=Coordination(tuple(coordinators)))
     containers = [Container(name=name, service=name, host_places={"/data": "", "/scratch": "", "/backup": ""}) for name in hosts]
@@ -62,6 +62,22 @@ def test_one_host_has_no_such_rows():
         assert design(failure, dict.fromkeys(THREE, "a")).inapplicable
         assert design(failure, dict.fromkeys(THREE, "a"), is_stack=True, count=1).inapplicable
     assert not design("host-crash", dict.fromkeys(THREE, "a"), is_stack=True).inapplicable
+
+
+def test_the_host_with_most_primaries_fails_too():
+    hosts = {"db1": "a", "db2": "b", "db3": "b", "db4": "b", "db5": "a", "db6": "a"}
+    row = design("host-isolation", hosts, primaries=("db1", "db2", "db3"))
+    assert list_targets(row) == [["db1", "db5", "db6"], ["db2", "db3", "db4"]]
+
+
+def test_members_with_three_node_labels_share_one_of_two_hosts():
+    hosts = {"db1": "m1", "db2": "m2", "db3": "m3"}
+    assert list_targets(design("host-isolation", hosts, is_stack=True, count=2, is_by_label=True)) == [["db1", "db3"]]
+
+
+def test_labels_elsewhere_give_a_system_no_rows_of_hosts():
+    assert design("host-crash", {"db1": "", "db2": "", "other": "a"}).inapplicable
+    assert design("host-crash", {**dict.fromkeys(THREE, "a"), "proxy": ""}).inapplicable
 
 
 def test_a_member_without_a_label_is_refused():

@@ -8,10 +8,13 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.hosts.templates import differs_for_each_task
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.records.hosts import HOST_LABEL, STOP_FIRST, Hosting, Placement, Storage, Update
 
-EQUALITY = re.compile(r"\s*([\w.-]+)\s*==\s*(\S.*?)\s*")
+CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*([=!]=)\s*(\S.*?)\s*")
+OTHER_ROLE = {"manager": "worker", "worker": "manager"}
+NETWORK_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
 DURATION_PART, UNIT_S = re.compile(r"([\d.]+)(ns|us|ms|s|m|h)"), {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 ONLY_HOST = "the only host"
 EVERY_HOST = "every host"  # of the one task that stands for a global service without data, and so fails with no server's host
@@ -62,42 +65,60 @@ def find_tie(service: Model, count: int) -> Tie:
     """Return the one host on which a stack's service can run, if there is one. `count` is the number of hosts, or 0."""
     if count == 1:
         return Tie(ONLY_HOST)
-    matches = filter(None, map(EQUALITY.fullmatch, list_constraints(service)))
-    wanted = {match[1].lower(): match[2] for match in matches}
-    if host := read_host_label(service) or wanted.get("node.hostname") or wanted.get("node.id"):
+    wanted, avoided = (_read_constraints(service, operator) for operator in ("==", "!="))
+    if host := read_host_label(service) or _find_named_host(wanted):
         return Tie(host)
     if labels := sorted(f"{key.split('.', 2)[2]}={value}" for key, value in wanted.items() if re.match(r"(node|engine)\.labels\.", key)):
         return Tie(f"the host with {' and '.join(labels)}", is_by_label=True)
-    if count == 2 and "node.role" in wanted:  # a second manager would only make the Swarm less available
-        return Tie(f"the {wanted['node.role'].lower()}", is_by_label=True)
-    return Tie()
+    if count != 2:
+        return Tie()
+    # A second manager would only make the Swarm less available.
+    if role := wanted.get("node.role", "").lower() or OTHER_ROLE.get(avoided.get("node.role", "").lower()):
+        return Tie(f"the {role}", is_by_label=True)
+    return Tie(f"the host other than {other}", is_by_label=True) if (other := _find_named_host(avoided)) else Tie()
 
 
-def classify_mounts(service: Model, volumes: Model) -> dict[str, Storage]:
-    """Return what a task finds at each of the mount points in a service's settings."""
-    return {posixpath.normpath(unescape_dollars(each["target"])): classify_mount(each, volumes) for each in service.get("volumes", ())}
+def _read_constraints(service: Model, operator: str) -> dict[str, str]:
+    matches = filter(None, map(CONSTRAINT.fullmatch, list_constraints(service)))
+    return {match[1].lower(): match[3] for match in matches if match[2] == operator}
+
+
+def _find_named_host(constraints: Mapping[str, str]) -> str:
+    address = constraints.get("node.ip", "")
+    return constraints.get("node.hostname") or constraints.get("node.id") or ("" if "/" in address else address)
+
+
+def classify_mounts(service: Model, task: Model, volumes: Model) -> dict[str, Storage]:
+    """Return what a task finds at each of its mount points. `task` is the service with its templates filled in."""
+    mounts = zip(service.get("volumes", ()), task.get("volumes", ()), strict=True)
+    return {posixpath.normpath(unescape_dollars(filled["target"])): classify_mount(mount, volumes) for mount, filled in mounts}
 
 
 def classify_mount(mount: Model, volumes: Model) -> Storage:
-    """Return what a task finds at one mount. A folder of the host may be a network file system, and so may an external volume."""
+    """Return what a task finds at one mount. A folder of the host may be a network file system, as may a device or a plugin's volume."""
     if mount["type"] == "bind":
         return "unknown"
     if mount["type"] != "volume" or not mount.get("source"):
         return "new"
     volume = volumes.get(mount["source"], {})
     options = volume.get("driver_opts") or {}
-    if options.get("type") == "tmpfs":
+    if options.get("type") == "tmpfs" or differs_for_each_task(volume.get("name") or ""):
         return "new"
-    if volume.get("external") or "bind" in str(options.get("o", "")):
-        return "unknown"
-    return "shared" if options or volume.get("driver", "local") != "local" else "local"
+    if options.get("type") in NETWORK_FILE_SYSTEMS:
+        return "shared"
+    return "unknown" if volume.get("external") or options or volume.get("driver", "local") != "local" else "local"
 
 
 def read_update(service: Model) -> Update:
     """Return how Swarm updates a service."""
     deploy = service.get("deploy") or {}
     config = deploy.get("update_config") or {}
-    delay_s = sum(float(number) * UNIT_S[unit] for number, unit in DURATION_PART.findall(str(config.get("delay", ""))))
+    delay_s = read_duration_s(config.get("delay", ""))
     has_host_port = any(port.get("mode") == "host" and port.get("published") for port in service.get("ports", ()))
     is_exclusive = has_host_port or int((deploy.get("placement") or {}).get("max_replicas_per_node") or 0) == 1
     return Update(config.get("order") or STOP_FIRST, int(config.get("parallelism", 1)), delay_s, is_exclusive)
+
+
+def read_duration_s(duration: object) -> float:
+    """Return the seconds of a duration such as 1m30s."""
+    return sum(float(number) * UNIT_S[unit] for number, unit in DURATION_PART.findall(str(duration)))

@@ -6,13 +6,14 @@ What `docker stack deploy` reads, and what it ignores, is in `cli/compose/conver
 from __future__ import annotations
 
 import json
+import math
 import posixpath
 import re
 from collections import Counter
 
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mark_external_secrets
-from splitbrain.harness.clusters.docker.copies.hosts.placements import check_host_count
+from splitbrain.harness.clusters.docker.copies.hosts.placements import check_host_count, read_duration_s
 from splitbrain.harness.clusters.docker.copies.hosts.tasks import divide_into_tasks
 from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
 from splitbrain.harness.core.records.hosts import Hosting
@@ -22,6 +23,7 @@ IGNORED_KEYS = (
     "cgroup_parent", "container_name", "depends_on", "devices", "domainname", "external_links", "ipc", "links", "mac_address",
     "network_mode", "pid", "privileged", "restart", "security_opt", "shm_size", "tmpfs", "userns_mode",
 )  # fmt: skip
+SWARM_DELAY, DOCKER_FIRST_DELAY_S = "5s", 0.1  # before a restart
 
 
 def translate_stack(model: Model, count: int) -> Hosting:
@@ -57,8 +59,13 @@ def _set_restart_policy(service: Model) -> None:
     condition = given.get("condition") or ANY_EXIT
     policy: Model = {"condition": ON_FAILURE if is_job and condition == ANY_EXIT else condition}
     if policy["condition"] == ON_FAILURE and int(given.get("max_attempts") or 0):  # Docker has no limit for the other conditions
-        policy["max_attempts"] = int(given["max_attempts"])
+        policy["max_attempts"] = _match_attempts(int(given["max_attempts"]), read_duration_s(given.get("delay") or SWARM_DELAY))
     deploy["restart_policy"] = policy
+
+
+def _match_attempts(attempts: int, delay_s: float) -> int:
+    """Return how many of Docker's restarts last about as long as these of Swarm. Docker begins with a short delay, and doubles it."""
+    return max(attempts, round(math.log2(1 + attempts * delay_s / DOCKER_FIRST_DELAY_S)))
 
 
 def _add_names(service: Model, names: list[str]) -> None:

@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.docker.copies.hosts.placements import (
 )
 from splitbrain.harness.clusters.docker.copies.hosts.templates import TEMPLATE, fill_templates, list_template_values, make_id
 from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
-from splitbrain.harness.clusters.docker.copies.project.data_services import list_data_services
+from splitbrain.harness.clusters.docker.copies.project.data_services import identify_image, list_data_services
 from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
 from splitbrain.harness.core.records.hosts import Placement
 
@@ -54,7 +54,8 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
             service = services[task.name] = copy.deepcopy(original)
             node_name = re.sub(r"[^\w.-]+", "-", task.tie.host or f"host-{task.slot}")
             _fill_service(service, model["volumes"], list_template_values(f"{stack}_{name}", task.slot, node_name))
-            placements[task.name], places[task.name] = _describe(model, name, service, task, len(tasks)), task.place
+            placements[task.name] = _describe(model, name, service, task, len(tasks))
+            places[task.name] = task.name if _is_apart_from_peers(name, ties, data_services, originals) else task.place
             for key in SWARM_ONLY_KEYS:
                 service["deploy"].pop(key, None)
             if len(tasks) > 1:
@@ -65,6 +66,15 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
     model["services"] = services
     _separate_storage(model, places)
     return placements
+
+
+def _is_apart_from_peers(name: str, ties: dict[str, Tie], data_services: Sequence[str], services: Model) -> bool:
+    """Return whether a store has several services that may run on the same hosts. They are taken to get one each."""
+    tie = ties[name]
+    if name not in data_services or (tie.host and not tie.is_by_label):
+        return False
+    peers = (other for other in data_services if other != name and identify_image(services[other]) == identify_image(services[name]))
+    return any(ties[peer] == tie for peer in peers)
 
 
 def _name_hosts(ties: Sequence[Tie], count: int) -> list[str]:
@@ -98,7 +108,8 @@ def _choose_name(service: str, number: int, taken: Model) -> str:
 
 
 def _do_tasks_differ(service: Model, volumes: Model) -> bool:
-    has_templates = TEMPLATE.search(json.dumps([service.get("hostname"), service.get("environment"), service.get("volumes")]))
+    mounts = [(mount, volumes.get(mount.get("source"))) for mount in service.get("volumes", ())]
+    has_templates = TEMPLATE.search(json.dumps([service.get("hostname"), service.get("environment"), mounts]))
     return bool(has_templates) or any(classify_mount(mount, volumes) != "new" for mount in _list_writable_mounts(service))
 
 
@@ -133,7 +144,7 @@ def _describe(model: Model, name: str, service: Model, task: _Task, tasks: int) 
         task.tie.host,
         task.tie.is_by_label,
         list_constraints(service),
-        classify_mounts(service, volumes),
+        classify_mounts(model["services"][name], service, volumes),
         has_service_address=service["deploy"].get("endpoint_mode") != "dnsrr",
         may_share_volume=tasks > 1 and not task.tie.host and not update.is_exclusive and has_common_volume,
         update=update,

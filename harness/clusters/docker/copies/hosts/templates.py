@@ -31,6 +31,11 @@ def fill_templates(text: str, values: dict[str, str]) -> str:
     return TEMPLATE.sub(lambda template: values[template[1]], text)
 
 
+def differs_for_each_task(text: str) -> bool:
+    """Return whether the text gets another value when a task is replaced."""
+    return not {"Task.ID", "Task.Name"}.isdisjoint(TEMPLATE.findall(text))
+
+
 def make_id(name: str) -> str:
     """Return an id that is the same in each copy."""
     return hashlib.sha256(name.encode()).hexdigest()[:ID_LENGTH]

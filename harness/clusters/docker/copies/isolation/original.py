@@ -33,6 +33,7 @@ class OriginalSurvey:
     mounted    the paths that they mount writable
     others     all further names and ids of running containers and of projects' objects, such as an original's from another checkout
     notes      how a running original was started otherwise than the copy
+    is_started_from_files  Compose has made a container from these very files, and not only one of a project with their name
     """
 
     namesakes: Sequence[Namesake] = ()
@@ -43,6 +44,7 @@ class OriginalSurvey:
     mounted: Sequence[str] = ()
     others: Sequence[str] = ()
     notes: Sequence[str] = ()
+    is_started_from_files: bool = False
 
 
 def survey_original(engine: Engine, model: Model, source: CopySource) -> OriginalSurvey:
@@ -72,6 +74,7 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
         mounted=[path for container in containers for path in _list_writable_paths(container, declared)],
         others=sorted(set(others) - set(objects)),
         notes=list(dict.fromkeys(_describe_differences(replicas, model, source))),
+        is_started_from_files=any(_is_started_from(each, source) for each in replicas),
     )
 
 

@@ -3,13 +3,16 @@
 import json
 import stat
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import write_made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
+from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ONEOFF, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.records.hosts import Update
@@ -65,6 +68,15 @@ def test_a_stack_without_such_settings_is_told_by_its_name(name, is_stack):
     assert choose_reading(make_model({"db": DB}), CopySource((f"/swarm/{name}",)), lambda: False).is_stack == is_stack
 
 
+@pytest.mark.parametrize(("file", "is_run_by_compose"), [("compose.yaml", True), ("compose.dev.yaml", False)])
+def test_a_project_from_another_file_in_its_folder_does_not_make_it_a_compose_file(file, is_run_by_compose):
+    labels = {PROJECT: "shop", ONEOFF: "False", WORKING_DIR: "/shop", CONFIG_FILES: f"/shop/{file}"}
+    engine = Mock()
+    engine.api.containers.return_value = [{"Id": "1", "Names": ["/shop-db-1"], "State": "exited", "Labels": labels}]
+    engine.api.networks.return_value, engine.api.volumes.return_value = [], {"Volumes": []}
+    assert survey_original(engine, make_model({"db": DB}), SOURCE).is_started_from_files == is_run_by_compose
+
+
 def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
     model = make_model({"db": DB})
     assert not choose_reading(model, SOURCE, lambda: pytest.fail("asked")).adapt(model)
@@ -76,7 +88,7 @@ def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
     [
         ({}, {"condition": "any"}),
         ({"restart": "no"}, {"condition": "any"}),
-        ({"restart": "on-failure:3"}, {"condition": "on-failure", "max_attempts": 3}),
+        ({"restart": "on-failure:3"}, {"condition": "on-failure", "max_attempts": 7}),  # 12.7 s, for 15 s
         ({"restart": "always", "deploy": {"restart_policy": {"condition": "none"}}}, {"condition": "none"}),
         ({"deploy": {"restart_policy": {"delay": "5s", "max_attempts": 3}}}, {"condition": "any"}),
         ({"deploy": {"mode": "replicated-job"}}, {"condition": "on-failure"}),
@@ -109,12 +121,20 @@ def test_replicas_get_their_own_volumes_templates_and_swarms_names():
         ({"db": constrain("node.hostname == h1", replicas=2)}, 0, 1),
         ({"db": constrain("node.labels.db == true", replicas=2)}, 0, 2),
         ({"db": constrain(replicas=2)}, 1, 1),
+        ({"a": constrain("node.labels.db == true"), "b": constrain("node.labels.db == true")}, 0, 2),
+        ({"a": DB, "b": DB}, 0, 2),
+        ({"a": DB, "b": DB}, 1, 1),
         ({"db": constrain(mode="global")}, 0, 3),
         ({"db": constrain(mode="global")}, 2, 2),
     ],
 )
 def test_each_host_has_its_own_instance_of_a_local_volume(services, hosts, volumes):
     assert len(set(list_volumes(translate(services, hosts)[0]))) == volumes
+
+
+def test_replicas_share_no_volume_that_is_named_after_a_task():
+    model, _ = translate({"db": constrain(replicas=2)}, 1, volumes={"data": {"name": "{{.Task.ID}}"}})
+    assert len(set(list_volumes(model))) == 2
 
 
 def test_a_template_in_its_name_gives_each_replica_a_volume_even_on_one_host():
@@ -134,6 +154,10 @@ def test_a_template_in_its_name_gives_each_replica_a_volume_even_on_one_host():
         ("node.role == manager", 2, True),
         ("node.role == worker", 3, False),
         ("node.hostname != h1", 1, True),
+        ("node.hostname != h1", 2, True),
+        ("node.role != manager", 2, True),
+        ("node.ip == 10.0.0.5", 0, True),
+        ("node.ip == 10.0.0.0/24", 0, False),
     ],
 )
 def test_which_constraints_tie_a_service_to_a_host(constraint, hosts, is_tied):
@@ -145,7 +169,10 @@ def test_which_constraints_tie_a_service_to_a_host(constraint, hosts, is_tied):
     [
         ({}, "local"),
         ({"external": True}, "unknown"),
-        ({"driver": "rexray"}, "shared"),
+        ({"driver": "local-persist"}, "unknown"),
+        ({"driver_opts": {"type": "ext4", "device": "/dev/sdb1"}}, "unknown"),
+        ({"name": "{{.Task.Name}}-data"}, "new"),
+        ({"name": "data-{{.Task.Slot}}"}, "local"),
         ({"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/db"}}, "shared"),
         ({"driver_opts": {"type": "none", "o": "bind", "device": "/mnt/db"}}, "unknown"),
     ],
