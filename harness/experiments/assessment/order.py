@@ -20,9 +20,9 @@ def spoils_copy(part: Part) -> bool:
 
 
 def restarts_project(part: Part) -> bool:
-    """Return whether a row restarts all or most containers, which loads the machine like the start of a copy."""
+    """Return whether a row restarts all containers, which loads the machine like the start of a copy."""
     failure = find_failure(part.failure)
-    return failure is not None and (failure.expects is Expectation.RETURN or failure.starts_from is not None)
+    return failure is not None and failure.expects is Expectation.RETURN
 
 
 def list_heirs(waiting: Sequence[Part], failed_over: str) -> list[Part]:

@@ -60,14 +60,12 @@ class LaneState:
     folder       that of the row's run, once it has one
     company_ns   the wall clock when that row first had company
     peak_at      the time.monotonic() at which the peak of its start or row has begun; infinity while that is yet to come
-    work_s       that of `Headroom` when it was started
     unfit        why its copy suits only the rows that start from a failover
     """
 
     lane: Lane
     started: str
     is_borrowed: bool
-    work_s: float
     peak_at: float
     is_ready: bool = False
     is_leaving: bool = False
@@ -98,8 +96,9 @@ class SideBySide:
         self._taken: set[tuple[str, str]] = set()  # the rows that no lane is to get, by service and failure
         self._may_start = True
         self._interruptions = 0
-        self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_work_s)
-        self._measured_at = time.monotonic()
+        self._reduced_ns = 0  # the wall clock when an overload last took a copy away
+        self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_busy)
+        self._is_measured, self._measured_at = bool(room.row_busy), time.monotonic()
 
     def play(self) -> None:
         """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
@@ -140,6 +139,9 @@ class SideBySide:
     def _list_staying(self) -> list[LaneState]:
         return [state for state in self._states if not state.is_leaving]
 
+    def _is_playing(self) -> bool:
+        return any(state.row is not None for state in self._states)
+
     def _is_copy_starting(self) -> bool:
         return any(state.is_starting for state in self._states)
 
@@ -148,7 +150,8 @@ class SideBySide:
         working = [state for state in self._states if state.is_starting or state.row is not None]
         unseen = [state for state in working if time.monotonic() - state.peak_at < SHOWN_AFTER_S]
         are_starts = [is_start, *(state.row is None or restarts_project(state.row) for state in unseen)]
-        return not working or self._headroom.allows(are_starts.count(True), are_starts.count(False))
+        playing = sum(state.row is not None and state not in unseen for state in working)
+        return not working or self._headroom.allows(are_starts.count(True), are_starts.count(False), playing)
 
     def _steer(self) -> None:
         """Start another lane if there is room, and give each its next order."""
@@ -158,7 +161,7 @@ class SideBySide:
             return
         self._measure_load()
         # Only a row can be disturbed. Beside other starts, a start needs just enough room to get on.
-        if self._is_lane_wanted() and self._has_room_for(is_start=any(state.row is not None for state in self._states)):
+        if self._is_lane_wanted() and self._has_room_for(is_start=self._is_playing()):
             self._start_lane(is_borrowed=False)
         for state in self._list_staying():
             if state.is_idle:
@@ -196,7 +199,8 @@ class SideBySide:
             return
         if not (rows := self._list_fitting(rows)):
             return
-        row = choose_row_of_lane(rows, state.last_row, self._is_lane_wanted() or self._is_copy_starting())
+        may_lack_room = not self._is_measured and (self._is_lane_wanted() or self._is_copy_starting())
+        row = choose_row_of_lane(rows, state.last_row, may_lack_room)
         state.row = state.last_row = row
         state.folder, state.company_ns = "", None
         state.peak_at = math.inf if restarts_project(row) else time.monotonic()
@@ -207,7 +211,10 @@ class SideBySide:
     def _list_fitting(self, rows: list[Part]) -> list[Part]:
         """Return those that have room now. A sequel does not overtake the row before it."""
         unfitting = [row for row in rows if not self._has_room_for(restarts_project(row))]
-        return [row for row in rows if row not in unfitting and not any(is_sequel(row, other) for other in unfitting)]
+        sequels = [row for row in rows if any(is_sequel(row, other) for other in unfitting)]
+        if sequels and not self._is_playing():  # the pair may take longest, and would find no room again until the end
+            return []
+        return [row for row in rows if row not in unfitting and row not in sequels]
 
     def _has_company(self, state: LaneState) -> bool:
         """Even an idle copy may tip the load. But a row that restarts the project often overloads a small machine by itself."""
@@ -235,7 +242,7 @@ class SideBySide:
             self._stop_starting(f"no process could be started: {error.strerror}")
             return
         started = lane_leftovers.identify_process(lane.pid)
-        self._states.append(LaneState(lane, started, is_borrowed, self._headroom.work_s, peak_at=time.monotonic()))
+        self._states.append(LaneState(lane, started, is_borrowed, peak_at=time.monotonic()))
 
     def _stop_starting(self, why: str) -> None:
         if self._may_start:
@@ -254,8 +261,6 @@ class SideBySide:
         match message:
             case Ready():
                 state.is_ready = True
-                if not state.is_borrowed:
-                    self._headroom.note_start(self._headroom.work_s - state.work_s)
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)
@@ -272,8 +277,8 @@ class SideBySide:
         why = "" if state.company_ns is None else explain_disturbance(attempt, logbook.folder, logbook.record, state.company_ns)
         if why:
             logbook.set_aside(row, attempt, why)
-            if why == OVERLOADED:
-                self._copies = max(1, self._copies - 1)
+            if why == OVERLOADED and (state.company_ns or 0) > self._reduced_ns:  # one overload may disturb several rows
+                self._copies, self._reduced_ns = max(1, self._copies - 1), time.time_ns()
             return
         logbook.enter(attempt)
         if attempt.part.not_played != NOT_REACHED:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 from contextlib import ExitStack
 
@@ -36,7 +35,7 @@ class Stage:
 
     def __init__(self, request: Request, facts: Facts, resources: ExitStack, baseline: Baseline) -> None:
         self.request, self._resources, self.baseline = request, resources, baseline
-        self.start_work_s = math.prod(baseline.cpu.measure())  # as `Headroom` takes it
+        _, self.start_busy = baseline.cpu.measure()  # the share of the CPU that the start of its copy took
         self._adopt_project(facts)
 
     def _adopt_project(self, facts: Facts) -> None:

@@ -5,8 +5,8 @@ import pytest
 from splitbrain.harness.experiments.assessment.headroom import Headroom
 
 
-def make_headroom(loads, start_work_s=4.0):
-    headroom = Headroom(row_busy=0.25, start_work_s=start_work_s)
+def make_headroom(loads, start_busy=0.5):
+    headroom = Headroom(row_busy=0.25, start_busy=start_busy)
     for busy in loads:
         headroom.add(1.0, busy)
     return headroom
@@ -18,23 +18,22 @@ def test_only_the_recent_load_limits_the_rows(loads, rows):
     assert headroom.allows(0, rows) and not headroom.allows(0, rows + 1)
 
 
-@pytest.mark.parametrize(("start_work_s", "fits"), [(1.0, True), (4.0, True), (6.0, False)])
-def test_a_start_needs_room_for_all_its_work(start_work_s, fits):
-    assert make_headroom([0.3, 0.3], start_work_s).allows(1, 0) == fits
-
-
-def test_a_first_start_with_a_build_does_not_count_against_later_ones():
-    headroom = make_headroom([0.3, 0.3], start_work_s=60.0)
-    headroom.note_start(2.0)
-    headroom.note_start(30.0)
-    assert headroom.allows(1, 0)
+@pytest.mark.parametrize(("start_busy", "starts"), [(0.1, 2), (0.5, 1), (0.7, 0)])
+def test_a_start_needs_its_own_share_and_at_least_that_of_a_row(start_busy, starts):
+    headroom = make_headroom([0.3, 0.3], start_busy)
+    assert headroom.allows(starts, 0) and not headroom.allows(starts + 1, 0)
 
 
 def test_without_a_measured_row_everything_fits():
-    headroom = Headroom(row_busy=0.0, start_work_s=60.0)
+    headroom = Headroom(row_busy=0.0, start_busy=1.0)
     headroom.add(1.0, 1.0)
     assert headroom.allows(4, 4)
 
 
 def test_one_copy_more_is_kept_ready_than_can_be_busy():
     assert [make_headroom([]).is_copy_due(copies) for copies in (3, 4)] == [True, False]
+
+
+def test_rows_that_wait_out_an_outage_keep_some_room():
+    headroom = make_headroom([0.1, 0.1])
+    assert headroom.allows(1, 0, playing=3) and not headroom.allows(1, 0, playing=4)

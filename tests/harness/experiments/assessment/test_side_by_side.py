@@ -436,7 +436,7 @@ def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monke
 
 @pytest.mark.costly
 def test_a_row_that_overloads_the_machine_beside_an_idle_copy_is_not_played_again(lanes, monkeypatch):
-    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.95))
     lanes.applicable.add("reboot")  # the other copy is kept for it
     lanes.company, lanes.events = 0, {"power-cut": [OVERLOAD]}
     assert main(["run", *COPY, *ALONE]) == 0
@@ -445,17 +445,19 @@ def test_a_row_that_overloads_the_machine_beside_an_idle_copy_is_not_played_agai
 
 @pytest.mark.costly
 def test_an_idle_copy_may_have_overloaded_a_row_that_restarts_little(lanes, monkeypatch):
-    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.95))
     lanes.company, lanes.events = 0, {ROWS[2]: [OVERLOAD]}
     assert main(["run", *COPY, *ALONE]) == 0
     assert [run["is_in_lane"] for run in list_runs(ROWS[2])] == [True, False]
 
 
-def test_a_new_address_waits_while_the_power_cut_has_no_room(monkeypatch):
+@pytest.mark.parametrize(("is_playing", "fitting"), [(True, ["clock-step"]), (False, [])])
+def test_a_new_address_waits_while_the_power_cut_has_no_room(monkeypatch, is_playing, fitting):
     period = object.__new__(side_by_side.SideBySide)
+    monkeypatch.setattr(period, "_is_playing", lambda: is_playing)
     monkeypatch.setattr(period, "_has_room_for", lambda is_start: not is_start)
     rows = [Part("db", failure, "") for failure in ("new-address", "clock-step", "power-cut")]
-    assert [row.failure for row in period._list_fitting(rows)] == ["clock-step"]
+    assert [row.failure for row in period._list_fitting(rows)] == fitting
 
 
 @pytest.mark.costly
@@ -473,7 +475,7 @@ def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
         time.sleep(0.1)
         Path(f"playing.{failure}").unlink()
 
-    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.9))
+    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.95))
     lanes.start_twin, lanes.during = start_twin, {failure: partial(play, failure) for failure in ROWS}
     lanes.company, lanes.outcomes[ROWS[2]] = 0, BROKEN
     assert main(["run", *COPY, *ALONE]) == 1
@@ -515,7 +517,7 @@ def test_jobs_that_make_no_sense_are_refused_before_any_start(project, words):
 
 @pytest.mark.parametrize(
     ("busy", "before_gb", "now_gb", "copies"),
-    [(0.05, 24, 23, 4), (0.5, 24, 23, 4), (0.95, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
+    [(0.05, 24, 23, 4), (0.5, 24, 23, 4), (0.99, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
 )
 def test_how_many_copies_fit(busy, before_gb, now_gb, copies):
     assert room.count_fitting_copies(busy, [64 * GB, before_gb * GB], [63 * GB, now_gb * GB]) == copies
