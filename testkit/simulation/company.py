@@ -25,5 +25,5 @@ def _play_in_turn(period: SideBySide) -> None:
     for row in logbook.list_waiting():
         attempt = Attempt.begin(row, logbook.warned)
         player.play_row(attempt)
-        period._enter(LaneState(mock.Mock(), "", is_borrowed=True, row=row, had_company=True), attempt)
+        period._enter(LaneState(mock.Mock(), "", is_borrowed=True, peak_at=0.0, row=row, company_ns=1), attempt)
     period.unfit = player.unfit

@@ -17,8 +17,8 @@ from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_objects
+from testkit.checkers.compare_keyed import compare, generate, make_checker
 from testkit.checkers.tables import with_table
-from tests.checkers.test_keyed_arrays import compare, generate, make_checker
 
 
 def generate_registers(dice, keys):

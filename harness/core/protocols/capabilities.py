@@ -20,7 +20,6 @@ that: `capability_methods = {Counter: {"add": "increase"}}`.
 
 from __future__ import annotations
 
-import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import cache
@@ -429,7 +428,6 @@ class _Renamed:
         return getattr(self._client, self._names.get(name, name))
 
 
-@functools.cache
 def is_blocking(client: type) -> bool:
     """Return whether the client class has no coroutines, so that its calls must run in threads."""
     return not any(inspect.iscoroutinefunction(method) for _, method in inspect.getmembers(client))
