@@ -86,7 +86,8 @@ class RoomMeter:
 
 def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequence[int]) -> int:
     """Return how many copies fit, if one keeps this share of the CPU busy, and has taken the memory that is no longer free."""
-    fitting: float = MAX_COPIES if busy <= MAX_BUSY else 1  # `headroom.py` decides how many of them the CPU has room for at a time
+    # Rows that fit together only during an outage would overload the CPU at its end. `headroom.py` decides about more than two.
+    fitting: float = MAX_COPIES if 2 * busy <= MAX_BUSY else 1
     for before, now in zip(free_before, free_now, strict=False):
         copy_bytes = max(0, before - now) + MIN_RUN_BYTES  # the row's own processes have ended by now
         fitting = min(fitting, 1 + (now - MIN_RUN_BYTES) / (MEMORY_MARGIN * copy_bytes))

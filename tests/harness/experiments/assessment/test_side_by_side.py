@@ -517,7 +517,7 @@ def test_jobs_that_make_no_sense_are_refused_before_any_start(project, words):
 
 @pytest.mark.parametrize(
     ("busy", "before_gb", "now_gb", "copies"),
-    [(0.05, 24, 23, 4), (0.5, 24, 23, 4), (0.99, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
+    [(0.05, 24, 23, 4), (0.4, 24, 23, 4), (0.5, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
 )
 def test_how_many_copies_fit(busy, before_gb, now_gb, copies):
     assert room.count_fitting_copies(busy, [64 * GB, before_gb * GB], [63 * GB, now_gb * GB]) == copies
