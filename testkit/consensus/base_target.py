@@ -7,8 +7,8 @@ import json
 from typing import Any, ClassVar
 
 import splitbrain as sb
-from testkit.consensus.catalog import FOLDER, list_bugs
-from testkit.consensus.core import NOT_LEADER, Core
+from testkit.consensus.catalog import BATCHES, FOLDER, list_bugs
+from testkit.consensus.core import NOT_LEADER, Answer, Command, Core
 from testkit.consensus.server import CLIENT_PORT
 from testkit.consensus.switches import Switches
 
@@ -29,13 +29,17 @@ class Client:
         if self.writer is not None:
             self.writer.close()
 
-    async def ask(self, **command: Any) -> Any:
+    async def exchange(self, command: Command) -> Answer:
         assert self.writer is not None
         self.writer.write(json.dumps(command).encode() + b"\n")
         line = await self.reader.readline()
         if not line.endswith(b"\n"):
             raise ConnectionResetError("the server closed the connection")
-        answer = json.loads(line)
+        answer: Answer = json.loads(line)
+        return answer
+
+    async def ask(self, **command: Any) -> Any:
+        answer = await self.exchange(command)
         if answer.get("refused") == NOT_LEADER:
             raise sb.NotLeader(NOT_LEADER)
         if "refused" in answer:
@@ -53,6 +57,9 @@ class Client:
     async def cas(self, key: str, old: Any, new: Any, ext: Any = None) -> Any:
         return await self.ask(op="cas", key=key, old=old, value=new)
 
+    async def txn(self, micro_ops: Any, ext: Any = None) -> Any:
+        return await self.ask(op="txn", key=micro_ops[0][1], value=micro_ops)
+
     async def add(self, name: str, element: Any, ext: Any = None) -> None:
         await self.ask(op="add", key=name, value=element)
 
@@ -60,11 +67,10 @@ class Client:
         return await self.ask(op="elements", key=name)
 
 
-async def ask_once(access: sb.Access, **command: Any) -> Any:
-    """Send one command on a connection of its own, and return the result."""
-    client = Client(access)
+async def ask_once(client: Client, **command: Any) -> Any:
+    """Send one command through a new client, and return the result."""
     try:
-        async with asyncio.timeout(access.timeout_s):
+        async with asyncio.timeout(client.access.timeout_s):
             await client.open()
             return await client.ask(**command)
     finally:
@@ -75,7 +81,8 @@ class ConsensusTarget(sb.Target):
     """A subclass sets `name` to its server's package, and `core` to the correct protocol."""
 
     core: ClassVar[type[Core]]
-    workloads = ("register", "set")
+    workloads = ("register", "set", "list-append")
+    promises = (sb.Promise(sb.TRANSACTIONS, "strict-serializable", "README.md", "A transaction is one command."),)
     ports: ClassVar = {"client": CLIENT_PORT}
     options: ClassVar = {
         "bug": sb.Option("none", "the bug to switch on"),
@@ -89,10 +96,10 @@ class ConsensusTarget(sb.Target):
         return Client
 
     async def ready(self, access: sb.Access) -> None:
-        await ask_once(access, op="read", key="ready")
+        await ask_once(self.client(access), op="read", key="ready")
 
     async def primaries(self, site: sb.Site) -> list[str]:
-        questions = [ask_once(self.access(node, site, timeout_s=0.5), op="role") for node in site.nodes]
+        questions = [ask_once(self.client(self.access(node, site, timeout_s=0.5)), op="role") for node in site.nodes]
         roles = await asyncio.gather(*questions, return_exceptions=True)
         return [node.name for node, role in zip(site.nodes, roles) if role == "primary"]
 
@@ -115,7 +122,7 @@ class ConsensusTarget(sb.Target):
 
     def find_core(self) -> type[Core]:
         """Return the protocol with the chosen bug."""
-        cores = {"none": self.core} | {bug.name: bug.core for bug in list_bugs(self.name)}
+        cores = {"none": self.core} | {bug.name: bug.core for batch in BATCHES for bug in list_bugs(self.name, batch)}
         if self.opt["bug"] not in cores:
             raise sb.UsageError(f"{self.name} has no bug {self.opt['bug']!r}", way_out=f"see {FOLDER / self.name / 'bugs.py'}")
         return cores[self.opt["bug"]]

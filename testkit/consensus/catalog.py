@@ -1,7 +1,7 @@
 """Lists the servers and their bugs.
 
 A server is a package with `target.py`, `bugs.py` and `set_aside_bugs.py`. A bug is a subclass of the correct core in one of the last two,
-with its own `name`, `says`, `source` and `needs`.
+with its own `name`, `says`, `source` and `needs`. A second batch is in files whose names begin with `later_`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from testkit.consensus.core import Core
 
 FOLDER = Path(__file__).resolve().parent
 TARGETS: dict[str, Path] = {server: FOLDER / server / "target.py" for server in ("raft", "backup")}
+BATCHES = FIRST, LATER = "", "later_"  # how the names of their files begin
 
 
 @dataclass(frozen=True)
@@ -30,12 +31,12 @@ class Bug:
     core: type[Core]
 
 
-def list_bugs(server: str = "") -> list[Bug]:
-    """Return the bugs of one server, or of all."""
+def list_bugs(server: str = "", batch: str = FIRST) -> list[Bug]:
+    """Return one batch of the bugs of one server, or of all."""
     bugs = []
     for name in [server] if server else TARGETS:
-        bugs += _read_bugs(name, "bugs", set_aside=False)
-        bugs += _read_bugs(name, "set_aside_bugs", set_aside=True)
+        bugs += _read_bugs(name, f"{batch}bugs", set_aside=False)
+        bugs += _read_bugs(name, f"{batch}set_aside_bugs", set_aside=True)
     return bugs
 
 

@@ -24,7 +24,7 @@ class RaftWithStatus(base_target.ConsensusTarget):
         return sb.Service([site.file(SERVER) if word == plain_server else word for word in super().service(node, site).argv])
 
     async def node_status(self, access):
-        return await base_target.ask_once(access, op="status")
+        return await base_target.ask_once(self.client(access), op="status")
 
     def status_invariants(self):
         return [
