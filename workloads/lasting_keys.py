@@ -7,6 +7,7 @@ time, and then rests. What shows each kind of bug:
 - A write that is applied twice: it shows only if another write came in between. So every second visit to a key writes it twice, and a key
   is overwritten as soon as a read has returned a write that is overdue or has an unknown outcome, which the system may yet retry.
   With compare-and-set, most writes are followed by one. It never hides a loss, and its second execution gives another answer.
+  With `has_lists`, some keys keep all their writes (`list_keys.py`), so that any later read shows a second execution.
 - A stale read on a deposed primary: most reads are of the keys that were acknowledged last, on whichever node.
 - A replica that skipped a write: the other reads are of resting keys, above all those written right before an error or a stall. They
   reach that replica if it serves reads, or once it has become primary.
@@ -23,6 +24,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.workloads import list_keys
 from splitbrain.workloads.roles import Roles
 
 ENOUGH_KEYS = 400  # from this many resting keys on, the oldest is used again
@@ -72,6 +74,7 @@ class LastingKeys(Generator):
     seed: int
     cas: bool
     roles: Roles
+    has_lists: bool = False
     turn: int = 0
     key_count: int = 0
     last_value: int = 0
@@ -139,7 +142,11 @@ class LastingKeys(Generator):
         return self._take_new_key(now)
 
     def _take_new_key(self, now: int) -> tuple[LastingKeys, Visit]:
-        return replace(self, key_count=self.key_count + 1), Visit(f"{self.prefix}{self.key_count}", "write", now)
+        key = list_keys.name_key(self.prefix, self.key_count, self.has_lists)
+        return replace(self, key_count=self.key_count + 1), Visit(key, "write", now)
+
+    def _takes_cas(self, key: str) -> bool:
+        return self.cas and not list_keys.is_list(key)
 
     def _continue_visit(self, thread: int, visit: Visit, dice: Dice, now: int) -> tuple[str, Any, LastingKeys]:
         """Return the name and value of a visit's next operation, and the load that waits for it."""
@@ -148,7 +155,7 @@ class LastingKeys(Generator):
         value = self.last_value + 1
         waiting = visit._replace(next_step="", since=now, written=value, recent=self.recent)
         load = replace(self._with_visit(thread, waiting), last_value=value)
-        if visit.next_step == "cas" or (self.cas and visit.found is not None and dice.random() < CAS_SHARE):
+        if visit.next_step == "cas" or (self._takes_cas(visit.key) and visit.found is not None and dice.random() < CAS_SHARE):
             return "cas", [visit.found, value], load
         return "write", value, load
 
@@ -205,7 +212,7 @@ class LastingKeys(Generator):
         if is_late:  # it met a fault, so its value must stay visible
             return load._end_visit(thread, event.time)
         dice = Dice(~self.seed, visit.written)
-        if self.cas and dice.random() < FOLLOWING_CAS_SHARE:
+        if self._takes_cas(visit.key) and dice.random() < FOLLOWING_CAS_SHARE:
             return load._with_visit(thread, Visit(visit.key, "cas", event.time, found=visit.written, is_second=True))
         if not visit.is_second and dice.random() < SECOND_WRITE_SHARE:
             return load._with_visit(thread, Visit(visit.key, "read", event.time, is_second=True))

@@ -9,30 +9,33 @@ Load       half of the threads only read, on every node, and mostly keys that we
            written by a whole group of about two threads per node; after 25 to 50 ops (every eighth key: eight times as many) or 14 crashes
            the group continues with a new one. With hop, parts, or a --consistency from sequential to the session guarantees, all keys are
            contended
+Lists      with appends=true, every third lasting key is a list: a write appends, and a read returns the last element, or the whole list if
+           it has an element twice. So a write that is applied twice shows
 Sessions   with hop=true each thread alternates reads and writes, each on the next node. parts=... says instead what each thread does with a
            key. With wWr,r one thread writes, moves to the next node (a capital), writes there, and then reads; the others read on their own
            node. The last letter repeats, the last part is for all remaining threads, and parts rotate from key to key (then no key lives
            longer than others)
 Final      all lasting keys and the latest 100 contended ones are read on every node
 Checker    linearizable-register, per key; with a weaker --consistency (sequential, causal, PRAM, a session guarantee) the checker for it
-Needs      Register (with cas=true: CasRegister)
+Needs      Register (with cas=true: CasRegister); with appends=true also Transactions, which must be strictly serializable
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple, Protocol
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.generators.bursts import is_in_burst
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, TIMED_OUT, Op
-from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Register, Transactions
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.harness.core.records.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.settings.options import Option
+from splitbrain.workloads import list_keys
 from splitbrain.workloads.expected_values import ExpectedLatestValues
 from splitbrain.workloads.final_reads import SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
 from splitbrain.workloads.lasting_keys import LastingKeys
@@ -57,6 +60,14 @@ WEAKER_CHECKERS = {
 }
 
 
+class RegisterAndLists(Register, Transactions, Protocol):
+    """What appends=true needs."""
+
+
+class CasRegisterAndLists(CasRegister, Transactions, Protocol):
+    """What appends=true needs with cas=true."""
+
+
 class RegisterWorkload(Workload):
     """Keyed registers with reads and writes on all nodes."""
 
@@ -71,6 +82,7 @@ class RegisterWorkload(Workload):
         ),
         "ops_per_key": Option(50, "maximum operations per contended key; each gets a random limit of at least half of this"),
         "lasting": Option(True, "use lasting keys, which show a single lost write, for most operations; false: only contended keys"),
+        "appends": Option(False, "store some lasting keys as lists, which show a repeated write; the default faults do if they can"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"read"})
     model: ClassVar[str] = "linearizable"
@@ -98,7 +110,9 @@ class RegisterWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Return the capability Register, or CasRegister with cas=true."""
+        """Return the capability Register, or CasRegister with cas=true. With appends=true, it includes Transactions."""
+        if options.get("appends"):
+            return CasRegisterAndLists if options.get("cas") else RegisterAndLists
         return CasRegister if options.get("cas") else Register
 
     def load(self) -> Any:
@@ -108,7 +122,8 @@ class RegisterWorkload(Workload):
             return contended
         threads = self.context.concurrency
         readers = frozenset(thread for thread in range(threads) if thread % self.group < self._count_readers())
-        lasting = LastingKeys(self.sparse_prefix, self.context.seed, self.cas, Roles(self.context.nodes, threads, readers))
+        roles, has_lists = Roles(self.context.nodes, threads, readers), bool(self.context.options.get("appends"))
+        lasting = LastingKeys(self.sparse_prefix, self.context.seed, self.cas, roles, has_lists)
         return _InTurn(contended, lasting, self.context.seed, threads)
 
     def _count_readers(self) -> int:
@@ -185,6 +200,8 @@ class RegisterWorkload(Workload):
         key, value = op.value["key"], op.value["value"]
         if key not in self.used:
             self.used[key] = None
+        if list_keys.is_list(key):
+            return client.txn(list_keys.make_transaction(op), ext=op.ext)
         if op.f == "read":
             return client.read(key, ext=op.ext)
         if op.f == "write":
@@ -194,7 +211,8 @@ class RegisterWorkload(Workload):
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion, with the value of a read. A cas that found another value fails."""
         if op.f == "read":
-            return Completion(OK, {"key": op.value["key"], "value": answer})
+            key = op.value["key"]
+            return Completion(OK, {"key": key, "value": list_keys.get_value(answer) if list_keys.is_list(key) else answer})
         if op.f == "cas" and not answer:
             return Completion(FAIL, op.value, CAS_MISMATCH)
         return Completion(OK, op.value)

@@ -21,13 +21,14 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
-from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED
+from splitbrain.harness.core.nemesis.schedule import BEHIND, CAUGHT_UP, RECOVERED, SERVED
 from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
 from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent, required_facts
 from splitbrain.nemeses.schedule.line import Line
 
 WAITING, INJECTING, HOLDING, HEALING = range(4)
 NEVER = 1 << 62  # the due time of a line that waits for a condition
+BEHIND_NS = 250_000_000  # how long the fact BEHIND holds
 
 
 def thread_name(line_index: int) -> str:
@@ -181,6 +182,8 @@ class ScheduleGenerator(Generator):
             return self._on_client_completion(event) if self.counting and event.type != INVOKE else self
         if event.process == FACT and event.f in (SERVED, RECOVERED):
             return self._on_evidence(event.f, event.time)
+        if event.process == FACT and event.f == BEHIND:
+            return self._postpone(event.time + BEHIND_NS)
         if event.process == FACT:
             return self._on_events([ScheduleEvent(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
@@ -262,7 +265,8 @@ class ScheduleGenerator(Generator):
         for line_index, (line, state) in enumerate(zip(self.lines, self.states, strict=True)):
             if state is None or state.due == NEVER:
                 continue
-            is_delayed = state.mode == WAITING and line.after_evidence == evidence
+            accepted = RECOVERED if line.after_evidence == CAUGHT_UP else line.after_evidence
+            is_delayed = state.mode == WAITING and accepted == evidence
             is_lingering = state.mode == HOLDING and state.ended and line.linger_evidence == evidence
             if is_delayed or is_lingering:
                 waits.append((state.due, line_index, state))
@@ -271,6 +275,14 @@ class ScheduleGenerator(Generator):
         due, line_index, state = min(waits)
         window_start = self.start + round(self.lines[line_index].window[0] * 1e9)
         return self._with_state(line_index, state._replace(due=min(due, max(time, window_start))))
+
+    def _postpone(self, time: int) -> ScheduleGenerator:
+        """Let no line that waits for the followers to catch up begin before this time."""
+        generator = self
+        for line_index, (line, state) in enumerate(zip(self.lines, self.states, strict=True)):
+            if state is not None and state.mode == WAITING and line.after_evidence == CAUGHT_UP and state.due < time:
+                generator = generator._with_state(line_index, state._replace(due=time))
+        return generator
 
     def _on_client_completion(self, event: Op) -> ScheduleGenerator:
         """Count a client's completion for the lines that wait for a number of completions."""

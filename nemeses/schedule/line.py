@@ -20,7 +20,7 @@ import msgspec
 from splitbrain.harness.core.decisions.aliases import Aliases
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.nemesis.fault import Fault
-from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED
+from splitbrain.harness.core.nemesis.schedule import CAUGHT_UP, RECOVERED, SERVED
 from splitbrain.harness.core.protocols.points import RareCall
 from splitbrain.harness.core.settings.durations import CAP_SEPARATOR, LIMITS, is_deadline, parse_seconds
 from splitbrain.harness.core.settings.options import get_options
@@ -289,7 +289,7 @@ def _split_evidence(raw: Mapping[str, Any], key: str, location: str) -> tuple[Ma
     time, separator, evidence = " ".join(str(raw.get(key, "")).split()).partition(" or ")
     if not separator:
         return raw, ""
-    if evidence not in (SERVED, RECOVERED):
+    if evidence not in (SERVED, RECOVERED) and (key, evidence) != ("after", CAUGHT_UP):
         raise UsageError(f"{location}: {key}: {evidence!r} cannot end a wait", way_out=f'write "1T or {SERVED}" or "1T or {RECOVERED}"')
     return {**raw, key: time}, evidence
 

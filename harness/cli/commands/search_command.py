@@ -253,6 +253,8 @@ def _store_search_plan(plan: Plan, folder: Path) -> Plan:
     path = folder / "plan.toml"
     if path.is_file():
         stored = read_plan(path)
+        if "appends" not in stored.workload_options and plan.load_style == "extended":  # it goes on with the load that it began with
+            plan = msgspec.structs.replace(plan, workload_options={k: v for k, v in plan.workload_options.items() if k != "appends"})
         # An earlier release may have stored the plan before the target had these defaults.
         target, without_options = make_target(plan), msgspec.structs.replace(plan, workload_options={})
         implied = choose_default_options(without_options, target, load_workload_class(plan, target), None)

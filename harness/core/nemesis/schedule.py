@@ -12,6 +12,10 @@ from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.settings import defaults
 
 SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early
+CAUGHT_UP, BEHIND = (
+    "caught-up",
+    "behind",
+)  # an `after` with the first ends like one with RECOVERED, but goes on while the second is repeated
 SNAPSHOT_TAKEN = "snapshot-taken"  # a condition: some node has logged that
 EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "suspicion", "measured_failover_s")  # those of `EpisodesEnded`
 

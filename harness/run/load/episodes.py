@@ -63,6 +63,11 @@ class Episodes:
         elif self._phases.current == "fault":
             self._say(problem)
 
+    def report_lagging_node(self, problem: str) -> None:
+        """End the faults, since a change of leader would repair a follower that stays behind. After them, it has its usual time."""
+        if self._phases.current == "fault":
+            self._load_stop.end_faults(problem)
+
     @contextlib.contextmanager
     def play(self, start_ns: int, end_ns: int, notify: Callable[..., None]) -> Iterator[None]:
         """Play the episodes in the background during the block, and afterwards record which were played."""
@@ -107,6 +112,6 @@ class Episodes:
         return stage._replace(await_application=partial(self._application.await_calm, system.primaries, self._say, self._load_stop.event))
 
     async def _await_health(self) -> str:
-        if problem := await self._system.health.await_suspects():
+        if problem := await self._system.catch_up.await_followers() or await self._system.health.await_suspects():
             self._load_stop.end_faults(problem)
         return problem

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.nemesis.schedule import RECOVERED, SERVED, SNAPSHOT_TAKEN
+from splitbrain.harness.core.nemesis.schedule import CAUGHT_UP, RECOVERED, SERVED, SNAPSHOT_TAKEN
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
 from splitbrain.harness.run.watchers.rejoin_watcher import probe_node
@@ -35,7 +35,8 @@ class FactWatchers:
         watchers: list[Watcher] = [self._watch_primaries] if system.primaries.has_hook and not is_single_url else []
         watchers += [partial(self._watch_ready, node) for fact, node in facts if fact == "ready"]
         if system.may_probe:
-            watchers += [partial(system.progress.watch, fact, self._notify) for fact, _ in facts if fact in (SERVED, RECOVERED)]
+            awaited = {RECOVERED if fact == CAUGHT_UP else fact for fact, _ in facts}
+            watchers += [partial(system.progress.watch, fact, self._notify) for fact in (SERVED, RECOVERED) if fact in awaited]
         if (SNAPSHOT_TAKEN, "") in facts:
             snapshots = SnapshotWatcher(self._logs, list_snapshot_texts(system.running.target))
             watchers.append(partial(snapshots.watch, self._notify))

@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 
 from splitbrain.harness.core.decisions.system_files import has_step_load
+from splitbrain.harness.core.nemesis.schedule import CAUGHT_UP
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.workload import Workload
@@ -97,6 +98,7 @@ class Observers:
             application.recovery.note_fault()
         if system.may_probe:
             system.rejoins.begin(fault)
+            system.catch_up.note_lifted(fault)
             self._parts.sampler.request()
 
     def start(self) -> None:
@@ -129,6 +131,8 @@ class Observers:
             watchers.append(partial(restarts.watch, lambda: parts.phases.is_loading))
         if system.may_probe:
             watchers.append(partial(system.health.watch, self._episodes.report_broken_node, parts.load_stop.end_faults))
+        if self._should_check_catch_up():
+            watchers.append(partial(system.catch_up.watch, plan.healthy, interpreter.notify, self._episodes.report_lagging_node))
         if faults.may_cut_power:
             watchers.append(partial(parts.first_write.watch, faults.settle_disks, plan.healthy, interpreter.wake.set))
         watchers.append(parts.early_end.announce_crashes)
@@ -137,6 +141,13 @@ class Observers:
             watchers.append(partial(watch_overload, inputs.events))
         watchers.append(partial(faults.find_backends, plan.healthy / 2))
         return watchers + self._list_reading_watchers() + self._list_load_guards()
+
+    def _should_check_catch_up(self) -> bool:
+        """Return whether returning followers are awaited. A row has no later fault that could repair one."""
+        system, driver = self._parts.system, self._faults.driver
+        if self._inputs.setup.plan.failure or not (system.may_probe and system.primaries.has_hook and system.running.target.elections):
+            return False
+        return bool(driver.episodes) or (CAUGHT_UP, "") in driver.facts()
 
     def _list_reading_watchers(self) -> list[Watcher]:
         """Return the side readers' watchers. In a split they use both primaries, as the load's clients do."""

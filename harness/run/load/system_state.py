@@ -7,6 +7,7 @@ from pathlib import Path
 
 from splitbrain.harness.core.decisions.node_roles import list_data_nodes, make_target_site
 from splitbrain.harness.core.nemesis.fault import Running
+from splitbrain.harness.run.recovery.catch_up_watcher import CatchUpWatcher
 from splitbrain.harness.run.recovery.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.recovery.settling import PendingFailovers
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
@@ -27,6 +28,7 @@ class SystemState:
         self.primaries = PrimaryWatcher(running, events, self.active_faults, seed)
         self.rejoins = RejoinWatcher(running, events, self.active_faults, self.primaries)
         self.health = HealthWatcher(running, events, self.active_faults, logs, failover_s, read_only)
+        self.catch_up = CatchUpWatcher(running, self.active_faults, self.rejoins, self.health)
         self.progress = ProgressWatcher(running, self.active_faults, self.primaries, read_only, events.now)
         self.pending_failovers = PendingFailovers(failover_s)
 

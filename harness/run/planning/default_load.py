@@ -1,4 +1,4 @@
-"""Decides what the default faults add to a load: removes, and reads before a new primary's first write.
+"""Decides what the default faults add to a load: removes, appends, and reads before a new primary's first write.
 
 The plan records the decision as its `load_style`, so that a replay of the recorded schedule has the same load.
 """
@@ -11,7 +11,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_name
+from splitbrain.harness.core.protocols.capabilities import RemovableSet, Transactions, missing, own_name
+from splitbrain.harness.core.protocols.promise import TRANSACTIONS
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.records.row_events import ROW_LOAD
@@ -78,6 +79,19 @@ def may_add_removes(plan: Plan, target: Target) -> bool:
     except (TypeError, ValueError):  # there is none, or it only has that name
         return False
     return not _has_replaced_only_add(client)
+
+
+def should_add_appends(plan: Plan, target: Target) -> bool:
+    """Return whether a register load is to keep some keys as lists without being asked to. A replay has the option of its run."""
+    if plan.load_style != "extended" or plan.schedule or plan.workload != "register" or "appends" in plan.workload_options:
+        return False
+    if plan.is_borrowed or plan.via:  # its owner has agreed only to the writes that the target lists; a proxy may route them otherwise
+        return False
+    # A target that prefers another workload may create only the tables of the planned one.
+    if "list-append" not in target.workloads or target.workloads[0] != "register" or missing(target.client_class(), Transactions):
+        return False
+    promise = target.promise("list-append") or target.promise(TRANSACTIONS)
+    return promise is not None and promise.model == "strict-serializable" and not promise.waived
 
 
 def _has_replaced_only_add(client: type) -> bool:

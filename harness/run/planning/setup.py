@@ -45,6 +45,7 @@ from splitbrain.harness.run.planning.default_load import (
     imply_set_options,
     may_add_removes,
     settle_load_style,
+    should_add_appends,
 )
 from splitbrain.harness.run.planning.operator_faults import find_reservations, fit_mechanisms, list_hooks
 from splitbrain.harness.run.planning.row_reads import imply_row_options
@@ -276,6 +277,8 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
         plan = replace(plan, workload_options={**choose_default_options(plan, target, workload, sweep), **plan.workload_options})
     plan, sql_options = _draw_sql(settle_load_style(plan), target)
+    if should_add_appends(plan, target):
+        plan = replace(plan, workload_options={**plan.workload_options, "appends": True})
     implied_options = {**sql_options, **imply_set_options(plan, sweep is not None), **imply_row_options(plan, target)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
     target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options), plan.admission.replicas)

@@ -141,6 +141,10 @@ class HealthWatcher:
             self._absent[node] = AbsentNode(self._usual_lines.get(node, frozenset()), self._last_lifted)
         self._absent[node].note(reply, lines)
 
+    def may_stay_away(self, node: str) -> bool:
+        """Return whether nothing is gained by waiting for a node: a fault excuses it, or it has exited by itself."""
+        return node in self._exited or any(node in nodes for nodes in self._excused.values())
+
     def _list_unexcused(self) -> list[str]:
         return sorted(set(self._absent).difference(*self._excused.values()))
 

@@ -66,6 +66,10 @@ class RejoinWatcher:
         """Return whether a node has not rejoined yet."""
         return bool(self._awaited)
 
+    def is_awaited(self, node: str) -> bool:
+        """Return whether this node has not rejoined yet."""
+        return node in self._awaited
+
     def on_event(self, event: Event) -> None:
         """Look again at a node that had rejoined as the primary, and has now lost that role. Give up one that was removed."""
         if isinstance(event, NodeChanged) and event.change == Change.REMOVED and event.node in self._tasks:
