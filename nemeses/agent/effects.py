@@ -110,6 +110,8 @@ class Effects:
         self.commands: dict[str, Command] = {
             "cut": self._cut,
             "shape": self._shape,
+            "waiting": lambda request: {"links": self.shapes.list_waiting() if self.shapes is not None else []},
+            "release": self._release,
             "flap": self._flap,
             "dns": lambda request: self.dns.block(request["token"], request["nodes"]),
             "reset": self._reset,
@@ -235,6 +237,11 @@ class Effects:
     def _shape(self, request: dict[str, Any]) -> dict[str, Any]:
         assert self.shapes is not None, "link degradation was requested, but links cannot be degraded here"
         return self.shapes.shape(request["token"], [(a, b) for a, b in request["pairs"]], request["quality"], request["nodes"])
+
+    def _release(self, request: dict[str, Any]) -> dict[str, Any]:
+        assert self.shapes is not None, "a release was requested, but links cannot be held here"
+        self.shapes.release({(source, destination): count for source, destination, count in request["bursts"]})
+        return {}
 
     def _protect_connections(self, request: dict[str, Any]) -> dict[str, Any]:
         self.protected_connections += request["connections"]

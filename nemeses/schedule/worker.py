@@ -129,7 +129,8 @@ class NemesisWorker:
             self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows
         if request.get("name") and outcome.result == "injected":
-            self.nodes_by_line[request["name"]] = outcome.evidence.get("added") or targets or value["nodes"]
+            named = outcome.evidence.get("added") or outcome.evidence.get("chosen")
+            self.nodes_by_line[request["name"]] = named or targets or value["nodes"]
         return _completion(op, outcome, value)
 
     async def _heal(self, op: Op) -> Op:

@@ -12,13 +12,14 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from itertools import permutations
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 from testkit.consensus.core import LINK_TIMEOUT_S, RECONNECT_S, TICK_S, Answer, Command, Core, Message, give_up, refuse
 from testkit.consensus.switches import Switches
 
 STEP_S = 0.002  # a message needs one step, and each node handles one batch of events in a step
 CLIENT_TIMEOUT_S = 1.0
+RETRANSMIT_S, WINDOW_BURSTS = 0.2, 10  # TCP sends nothing new once its unacknowledged data is this old, or this much
 
 
 class MemoryDisk:
@@ -45,6 +46,14 @@ class MemoryDisk:
         self.durable.pop(old, None)
 
 
+class HeldBurst(NamedTuple):
+    """Messages that have left their sender together, and wait on a held link. `size` is in bytes."""
+
+    sent_at: float
+    messages: int
+    size: int
+
+
 @dataclass
 class Link:
     """The connection on which one node sends to another."""
@@ -54,6 +63,17 @@ class Link:
     is_cut: bool = False
     delay_s: float = 0.0
     dial_at: float = 0.0
+    is_held: bool = False
+    # On a held link, the first messages in flight are released, the next are in the bursts, and the rest have not left the sender.
+    released: int = 0
+    bursts: deque[HeldBurst] = field(default_factory=deque)
+
+    def gather_burst(self, now: float) -> None:
+        """Let the messages that have not left the sender do so, if TCP would."""
+        if self.bursts and (now > self.bursts[0].sent_at + RETRANSMIT_S or len(self.bursts) >= WINDOW_BURSTS):
+            return
+        if unsent := list(self.in_flight)[self.released + sum(burst.messages for burst in self.bursts) :]:
+            self.bursts.append(HeldBurst(now, len(unsent), sum(len(text) for _, text in unsent)))
 
 
 @dataclass
@@ -161,13 +181,16 @@ class Simulation:
 
     def _advance_link(self, sender: str, receiver: str, link: Link) -> None:
         source, destination = self.machines[sender], self.machines[receiver]
+        if (link.is_cut or link.is_held) and link.in_flight and self.now > link.in_flight[0][0] + LINK_TIMEOUT_S:
+            self._break_link(sender, receiver)
         if link.is_cut:
-            if link.in_flight and self.now > link.in_flight[0][0] + LINK_TIMEOUT_S:
-                self._break_link(sender, receiver)
             return
+        if link.is_held:
+            link.gather_burst(self.now)
         if not link.is_connected and self.now >= link.dial_at:
             link.is_connected = source.core is not None and not source.is_paused and destination.core is not None
-        while link.in_flight and self.now >= link.in_flight[0][0] + link.delay_s:
+        while link.in_flight and self.now >= link.in_flight[0][0] + link.delay_s and (link.released or not link.is_held):
+            link.released = max(0, link.released - 1)
             message = json.loads(link.in_flight.popleft()[1])
             destination.inbox.append((sender, lambda message=message: destination.core.on_message(sender, message)))
 
@@ -176,6 +199,8 @@ class Simulation:
         if link.is_connected and source.core is not None:
             source.inbox.append((f"to {receiver}", lambda: source.core.on_peer_lost(receiver)))
         link.in_flight.clear()
+        link.bursts.clear()
+        link.released = 0
         link.is_connected, link.dial_at = False, self.now + RECONNECT_S
 
     # Clients
@@ -233,9 +258,23 @@ class Simulation:
         self.links[one, other].is_cut = self.links[other, one].is_cut = False
 
     def heal(self) -> None:
-        """End all cuts and delays."""
-        for link in self.links.values():
+        """End all cuts, delays and holds."""
+        for pair, link in self.links.items():
             link.is_cut, link.delay_s = False, 0.0
+            self.hold(*pair, is_held=False)
+
+    def hold(self, sender: str, receiver: str, is_held: bool = True) -> None:
+        """Keep a link's messages until they are released, or stop doing so. Unlike a cut, a hold lets the sender connect."""
+        link = self.links[sender, receiver]
+        if link.is_held != is_held:
+            link.is_held, link.released = is_held, 0
+            link.bursts.clear()
+
+    def release(self, sender: str, receiver: str, bursts: int) -> None:
+        """Deliver the oldest bursts of a held link."""
+        link = self.links[sender, receiver]
+        for _ in range(min(bursts, len(link.bursts))):
+            link.released += link.bursts.popleft().messages
 
     def delay(self, sender: str, receiver: str, seconds: float) -> None:
         self.links[sender, receiver].delay_s = seconds

@@ -49,10 +49,12 @@ HARMLESS = {
     "dns",
     "duplicate",
     "flap",
+    "hold",
     "loss",
     "partition",
     "pause",
     "rate",
+    "release",
     "reorder",
     "reset",
 }

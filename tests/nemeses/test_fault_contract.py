@@ -34,6 +34,7 @@ SKIP_REASONS = {
     "process_crash": "restart policies",
     "clients": "clients",
     "command": "no cluster",
+    "release": "hold",
 }
 SKIP_REASONS["io_error"] = "traced"  # test_points_clusters.py injects it
 SKIP_REASONS["delete"] = "Kubernetes"

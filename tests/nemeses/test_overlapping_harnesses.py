@@ -56,7 +56,7 @@ volumes: {{first: {{}}, second: {{}}, third: {{}}, written: {{}}}}
 """
 
 
-NOT_BY_HAND = {"command", "maintenance", "log_recycling", "host_restart", "process_crash"}
+NOT_BY_HAND = {"command", "maintenance", "log_recycling", "host_restart", "process_crash", "release"}
 
 
 def choose_fault(project, rng):

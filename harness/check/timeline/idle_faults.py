@@ -40,6 +40,8 @@ _IDLE_FAULTS = {
     ),
     "partition": _NETWORK,
     "flap": _NETWORK,
+    "hold": _NETWORK,
+    "release": IdleFault("no message waited on its links", _NETWORK.needs),
 }
 _OTHER = IdleFault("no effect on the nodes was measured", "a configuration or workload that it can affect")
 

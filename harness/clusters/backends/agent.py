@@ -42,7 +42,17 @@ from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupport
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.protocols.cluster import AgentHost, Say
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, NodeEvidence, NodeStall, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import (
+    HOLD_EFFECT,
+    Burst,
+    ClockChange,
+    Evidence,
+    HealEvidence,
+    NodeEvidence,
+    NodeStall,
+    Pair,
+    UndoEvidence,
+)
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, Hit
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -193,6 +203,22 @@ class AgentBackend(AgentSession):
             if self._relay is not None:
                 return await self._relay.shape(token, pairs, quality)
             return await self._inject_links(effects[0], "shape", token, pairs, quality=quality)
+
+    async def list_held(self) -> dict[Pair, list[Burst]]:
+        """Return what waits on each held link."""
+        links = (await self._ask_queues("waiting"))["links"]
+        return {(source, destination): [Burst(*burst) for burst in bursts] for source, destination, bursts in links}
+
+    async def release(self, bursts: Mapping[Pair, int]) -> None:
+        """Deliver this many of the oldest bursts of each held link."""
+        await self._ask_queues("release", bursts=[[*pair, count] for pair, count in bursts.items()])
+
+    async def _ask_queues(self, do: str, **fields: Any) -> Any:
+        async with self._injecting(HOLD_EFFECT):
+            try:
+                return await self._call(do, **fields)
+            except AgentError as error:
+                raise OSError(str(error)) from None
 
     async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
         """Block and unblock these pairs repeatedly, timed by the agent."""

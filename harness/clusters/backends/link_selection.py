@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost
-from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
+from splitbrain.harness.core.protocols.fault_backend import HOLD_EFFECT, Evidence, Pair
 
 Places = dict[str, dict[str, Any]]
 
@@ -28,6 +28,7 @@ LINK_EFFECTS = {  # the mechanism that each link effect needs
     "reorder": "shape:reorder",
     "corrupt": "shape:corrupt",
     "rate_kbit": "shape:rate",
+    "hold": HOLD_EFFECT,
 }
 
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, Protocol, TypedDict
+from typing import Any, NamedTuple, Protocol, TypedDict
 
 import msgspec
 
@@ -25,7 +25,16 @@ from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
 LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # effect names up to any colon; these need no running node
+HOLD_EFFECT = "shape:hold"
+NO_HOLDS = "messages are held only between nodes on a bridge of this machine: in Docker, or in the local cluster"
 NO_STALLS = "threads are held only on nodes that the run starts locally or in Docker, such as a copy (--compose FILE)"
+
+
+class Burst(NamedTuple):
+    """What a node has sent on a held link without a pause: its payload in bytes, and how long it has waited."""
+
+    size: int
+    age_s: float
 
 
 class NodeEvidence(TypedDict, total=False):
@@ -117,6 +126,9 @@ class _Details(TypedDict, total=False):
     ran: bool
     over: bool  # this injection is complete, although others of its fault need a heal
     added: list[str]  # new nodes, for which the name of its line stands
+    chosen: list[str]  # those of its nodes for which the name of its line stands
+    steps: list[dict[str, Any]]  # see records/steps.py
+    elected: str
     member: NodeEvidence
     via: str
     before: list[str]
@@ -176,6 +188,14 @@ class PlaneDefaults(Protocol):
     async def delete(self, nodes: Sequence[str], grace_s: float) -> Evidence:
         """Delete the nodes' pods, and wait for their replacements."""
         raise Unsupported("only the pods of a Kubernetes cluster can be deleted")
+
+    async def list_held(self) -> dict[Pair, list[Burst]]:
+        """Return what waits on each link that `shape` holds, the oldest burst first."""
+        raise Unsupported(NO_HOLDS)
+
+    async def release(self, bursts: Mapping[Pair, int]) -> None:
+        """Deliver this many of the oldest bursts of each held link."""
+        raise Unsupported(NO_HOLDS)
 
     def stalled(self, token: str, nodes: Sequence[str], what: str, seconds: float) -> AbstractAsyncContextManager[dict[str, NodeStall]]:
         """Hold the "syncs" or one busy "thread" of each node for this long, and then during the block, which is to crash the nodes."""
@@ -242,8 +262,8 @@ class FaultPlane(Protocol):
         """Degrade the links of these ordered pairs, on top of what other faults do to them.
 
         `quality` may have delay_ms, jitter_ms, correlation, rate_kbit, and the probabilities loss, duplicate, corrupt and reorder (of not
-        being delayed). Each needs its effect ("shape:delay", "shape:loss", ...). Evidence as for cut, each pair with the "measured"
-        quality. The evidence of the undo counts each pair's "packets" that were seen, delayed, lost, ...
+        being delayed), and hold = 1. Each needs its effect ("shape:delay", "shape:loss", ...). Evidence as for cut, each pair with the
+        "measured" quality. The evidence of the undo counts each pair's "packets" that were seen, delayed, lost, ...
         """
         ...
 

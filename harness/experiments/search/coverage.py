@@ -15,7 +15,7 @@ from splitbrain.harness.experiments.search.loop import SearchLoop
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 
 # A command needs a line in a schedule, and the others change a copy for good.
-UNSEARCHABLE_FAULTS = frozenset({"command", "address_change", "compose_down", "host_restart", "log_recycling"})
+UNSEARCHABLE_FAULTS = frozenset({"command", "address_change", "compose_down", "host_restart", "log_recycling", "release"})
 MAX_LISTED = 10
 
 

@@ -8,6 +8,8 @@ Commands and replies are JSON lines:
 
     {"lines": [links], "cut": [[source, destination]], "changes": [...], "sink": 0}  ->  {}
     {"counts": 1}                                                                   ->  [[source, destination, counters]]
+    {"waiting": 1}                                                                  ->  [[source, destination, [[bytes, age]]]]
+    {"release": [[source, destination, bursts]]}                                    ->  {}
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from ..network.frames import VNET_HEADER_SIZE, frame_addresses, to_wire_frames
 from ..network.packet_sockets import ETH_P_ALL, IP6, attach_filter, bind_to, destination_filter, pack_address, packet_socket
 from ..network.patterns import LINK_UPKEEP, NEIGHBOUR_DISCOVERY, TO_GROUP, Frame, compile_patterns, match_mac, pack_program
 from ..undo.changes import UNDO_FUNCTIONS
+from .held_link import HeldLink
 from .quality import LinkModel, parse_quality
 
 FRAME_BYTES = VNET_HEADER_SIZE + 66_000
@@ -49,6 +52,7 @@ class Forwarder:
         self.writers: dict[int, socket.socket] = {}
         self.blocked: set[tuple[bytes, bytes]] = set()
         self.queue: list[tuple[float, int, bytes, LinkKey]] = []  # a heap of (delivery time, sequence, frame, link)
+        self.held: dict[LinkKey, HeldLink] = {}
         self.sequence = 0  # keeps frames with the same delivery time in order
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
         self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
@@ -82,6 +86,7 @@ class Forwarder:
             if each.get("default_for") is not None:
                 macs = set(map(bytes.fromhex, each["default_for"]))
                 self.defaults.setdefault(key[0], []).append((key, macs, bytes.fromhex(each["only_from"])))
+        self._update_holds([key for key, (model, _) in new_links.items() if model.quality.hold])
         ended = [item for item in self.queue if item[3] not in new_links]
         for item in sorted(ended):
             self._inject(item[2], item[3])
@@ -89,6 +94,14 @@ class Forwarder:
         heapq.heapify(self.queue)
         self.links = new_links
         self._update_sockets()
+
+    def _update_holds(self, keys: list[LinkKey]) -> None:
+        """Hold these links, and deliver what waits on the others. What a node has sent is lost with its port."""
+        ports = {index for index, _ in socket.if_nameindex()} if self.held else set()
+        for key in self.held.keys() - keys:
+            for frame in self.held[key].release() if key[0] in ports else ():
+                self._inject(frame, key)
+        self.held = {key: self.held.get(key) or HeldLink() for key in keys}
 
     def _update_sockets(self) -> None:
         """Keep one reader for each port that links are read on, and one writer for each port that they are delivered on."""
@@ -142,15 +155,31 @@ class Forwarder:
         return [key for key, macs, only_from in defaults if (destination[0] & 1 or destination in macs) and only_from in (b"", source)]
 
     def _degrade(self, data: bytes, key: LinkKey) -> None:
-        now = time.monotonic()
+        now, held = time.monotonic(), self.held.get(key)
         for frame in to_wire_frames(data):
-            for due, degraded_frame in self.links[key][0].process(frame, now, VNET_HEADER_SIZE):
-                # Skip the queue only if it is empty. Otherwise this frame could overtake one that is due.
-                if due <= now and not self.queue:
-                    self._inject(degraded_frame, key)
-                elif len(self.queue) < MAX_QUEUED_FRAMES:
-                    self.sequence += 1
-                    heapq.heappush(self.queue, (due, self.sequence, degraded_frame, key))
+            if held is None or not held.take(frame, now, self.links[key][0].counts):
+                self._forward(frame, key, now)
+
+    def _forward(self, frame: bytes, key: LinkKey, now: float) -> None:
+        for due, degraded_frame in self.links[key][0].process(frame, now, VNET_HEADER_SIZE):
+            # Skip the queue only if it is empty. Otherwise this frame could overtake one that is due.
+            if due <= now and not self.queue:
+                self._inject(degraded_frame, key)
+            elif len(self.queue) < MAX_QUEUED_FRAMES:
+                self.sequence += 1
+                heapq.heappush(self.queue, (due, self.sequence, degraded_frame, key))
+
+    def list_waiting(self) -> list[Any]:
+        """Return [source, destination, its bursts as (bytes, age)] for each held link."""
+        now = time.monotonic()
+        return [[*self.names[key], held.list_bursts(now)] for key, held in self.held.items()]
+
+    def release(self, bursts: list[Any]) -> None:
+        """Forward the oldest bursts of held links, given as [source, destination, how many]."""
+        now, counts = time.monotonic(), {(source, destination): count for source, destination, count in bursts}
+        for key, held in self.held.items():
+            for frame in held.release(counts.get(self.names[key], 0)):
+                self._forward(frame, key, now)
 
     def deliver(self) -> float:
         """Deliver the frames that are due, and return the seconds until the next one."""
@@ -209,6 +238,11 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
 def _handle_command(forwarder: Forwarder, request: dict[str, Any]) -> Any:
     if "counts" in request:
         return forwarder.counts()
+    if "waiting" in request:
+        return forwarder.list_waiting()
+    if "release" in request:
+        forwarder.release(request["release"])
+        return {}
     try:
         forwarder.configure(request)
     except OSError as error:

@@ -19,6 +19,7 @@ from ..descriptors import wait_readable
 from ..network.netns import in_netns
 from ..network.packet_sockets import enlarge_receive_buffer
 from ..network.probe import ProbePath
+from .held_link import PROBE_MARK
 from .quality import MAX_QUEUE_S, Quality
 
 MISS_PROBABILITY = 1e-6
@@ -96,6 +97,8 @@ def compute_longest_transit_s(burst: Burst, quality: Quality) -> float:
 
 def is_conclusive(burst: Burst, quality: Quality) -> bool:
     """Return True if the burst would miss an effect by chance at most once in a million times."""
+    if quality.hold and quality != Quality(hold=quality.hold):  # no probe gets as far as the other effects
+        return False
     unlimited_count = burst_for(quality._replace(rate_kbit=0.0)).number
     return burst.number >= unlimited_count and unlimited_count < MAX_BURST_PACKETS
 
@@ -106,6 +109,8 @@ def describe_mismatch(quality: Quality, burst: Burst, measurement: Measurement, 
     `overflowed` says that the rate limit's queue dropped packets meanwhile. That explains missing probes, but not early ones.
     """
     missing = measurement.sent - measurement.arrived
+    if quality.hold:
+        return f"{measurement.arrived} of {measurement.sent} probes arrived over a held link" if measurement.arrived else ""
     if quality.loss >= 1:
         return f"{measurement.arrived} of {measurement.sent} probes arrived over a link with 100 % loss" if measurement.arrived else ""
     if not measurement.arrived:
@@ -221,7 +226,7 @@ def _exchange(
     """Send the bursts, one probe per path in each round, and collect the probes until none can still arrive."""
     if not paths:
         return
-    nonce = os.urandom(8)
+    nonce = PROBE_MARK + os.urandom(4)
     listening = {sockets[path.destination_netns, path.destination] for path in paths}
 
     def listen(deadline: float) -> None:

@@ -17,12 +17,13 @@ from . import netem_preflight, tc_intercept
 from .netem import Netem
 from .netem_fallback import NetemWithFallback
 from .nft_intercept import NftInterceptor
-from .shapes import Shapes
+from .shapes import Shapes, ShapingMechanism
 from .userspace import UserspaceShaper
 
 PERMISSION_HINT = "give the agent CAP_NET_RAW and CAP_NET_ADMIN"
 KINDS = ("delay", "loss", "duplicate", "reorder", "corrupt", "rate")
 SHAPE_EFFECTS = tuple(f"shape:{kind}" for kind in KINDS)
+HOLD_EFFECT = "shape:hold"  # only on a bridge, where one forwarder has all links
 
 
 def choose_shapes(
@@ -34,15 +35,15 @@ def choose_shapes(
     """
     netem_error = netem_preflight.netem_unavailable_reason(Netem("try", Ledger()))
     fallback, why, hint = _userspace(run, lease_s, ledger, has_bridge_table)
+    hold = {HOLD_EFFECT: {"name": fallback.mechanism, "works": True} if fallback else {"works": False, "why": why, "mend": hint}}
+    backend: ShapingMechanism
     if not netem_error:
-        return Shapes(NetemWithFallback(Netem(run, ledger), fallback, why), blocked_by_us, OtherHarnesses(ledger.claims)), for_all_effects(
-            netem_mechanism(Netem.mechanism, why)
-        )
-    if fallback is None:
-        return None, for_all_effects({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
-    return Shapes(fallback, blocked_by_us, OtherHarnesses(ledger.claims)), for_all_effects(
-        {"name": fallback.mechanism, "works": True, "why": netem_error}
-    )
+        backend, mechanism = NetemWithFallback(Netem(run, ledger), fallback, why), netem_mechanism(Netem.mechanism, why)
+    elif fallback is not None:
+        backend, mechanism = fallback, {"name": fallback.mechanism, "works": True, "why": netem_error}
+    else:
+        return None, for_all_effects({"works": False, "why": f"{netem_error}; {why}", "mend": hint}) | hold
+    return Shapes(backend, blocked_by_us, OtherHarnesses(ledger.claims), fallback), for_all_effects(mechanism) | hold
 
 
 def _userspace(run: str, lease_s: float, ledger: Ledger, has_bridge_table: bool) -> tuple[UserspaceShaper | None, str, str]:

@@ -5,6 +5,7 @@ packets beside any other queue on the same port. The fault must not fail because
 
 A low rate also goes to the userspace mechanism. Its queue must hold one second, but netem counts packets instead of bytes: at 24 kbit/s a
 second is two full frames, or 45 acknowledgements. So any limit would either queue for far too long, or drop on a link that is not full.
+So does a hold, which netem does not have.
 
 Both mechanisms take the whole set of degraded links at once, and leave nothing behind when the set is empty. The fallback keeps all links
 until none is degraded; after that, netem is tried first again.
@@ -52,7 +53,7 @@ class NetemWithFallback:
         """Replace the set of degraded pairs. Raise OSError on failure, after which no link is degraded until the next call."""
         if self._active is self._netem:
             try:
-                self._refuse_low_rates(degraded)
+                self._refuse_unfit(degraded)
                 self._netem.set_degraded(degraded)
             except OSError as error:
                 counted = self._netem.counts()
@@ -64,7 +65,9 @@ class NetemWithFallback:
                 self._active = self._netem
         self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
 
-    def _refuse_low_rates(self, degraded: dict[AddressPair, DegradedLink]) -> None:
+    def _refuse_unfit(self, degraded: dict[AddressPair, DegradedLink]) -> None:
+        if any(link.quality.hold for link in degraded.values()):
+            raise OSError("netem cannot hold packets")
         if self._fallback is not None and any(0 < link.quality.rate_kbit < MIN_NETEM_RATE_KBIT for link in degraded.values()):
             raise OSError("netem cannot size its queue for so low a rate")
 

@@ -15,13 +15,14 @@ from typing import Any, NamedTuple
 
 MAX_QUEUE_S = 1.0  # a rate-limited link queues one second of traffic and drops the rest
 MAC_BYTES = 14  # the Ethernet header is never corrupted: a misdirected frame would be a different fault
+COUNTERS = ("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed", "held")
 
 
 class Quality(NamedTuple):
     """How a link is degraded.
 
     `reorder` is the probability that a frame skips the delay. `correlation` is the probability that a random decision repeats the previous
-    one.
+    one. With `hold`, frames wait until they are released (`held_link.py`), and only then meet the other effects.
     """
 
     delay_ms: float = 0.0
@@ -32,6 +33,7 @@ class Quality(NamedTuple):
     corrupt: float = 0.0
     correlation: float = 0.0
     rate_kbit: float = 0.0  # 0: no limit
+    hold: float = 0.0  # 0 or 1
 
 
 PROBABILITY_FIELDS = ("loss", "duplicate", "reorder", "corrupt")
@@ -61,6 +63,7 @@ def combine_qualities(qualities: Iterable[Quality]) -> Quality:
         jitter_ms=sum(each.jitter_ms for each in all_qualities),
         correlation=max((each.correlation for each in all_qualities), default=0.0),
         rate_kbit=min((each.rate_kbit for each in all_qualities if each.rate_kbit), default=0.0),
+        hold=max((each.hold for each in all_qualities), default=0.0),
         **chances,
     )
 
@@ -87,7 +90,7 @@ class LinkModel:
             CorrelatedCoin(getattr(quality, name), quality.correlation, rng) for name in PROBABILITY_FIELDS
         )
         self._link_free_at = self._last_delivery = 0.0
-        self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
+        self.counts = dict.fromkeys(COUNTERS, 0)
 
     def process(self, frame: bytes, now: float, header_size: int = 0) -> list[tuple[float, bytes]]:
         """Return (delivery time, frame) for each copy of this frame to deliver.

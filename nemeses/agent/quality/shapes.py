@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple, Protocol
 
 from ..links.cuts import down_node_message, is_verified
@@ -22,7 +23,7 @@ from ..network.probe import ProbePath, can_probe, refresh_neighbours
 from .lookouts import QueueAudit, list_bridge_lookouts
 from .measure import Measurement, burst_for, describe_mismatch, describe_unhealthy, is_conclusive, measure
 from .quality import Quality, combine_qualities, parse_quality
-from .userspace import DegradedLink
+from .userspace import DegradedLink, UserspaceShaper
 
 COUNTER_BY_EFFECT = {  # Quality field -> the counter that shows its effect on the nodes' own packets
     "delay_ms": "delayed",
@@ -32,6 +33,7 @@ COUNTER_BY_EFFECT = {  # Quality field -> the counter that shows its effect on t
     "reorder": "reordered",
     "corrupt": "corrupted",
     "rate_kbit": "limited",
+    "hold": "held",
 }
 
 
@@ -82,10 +84,16 @@ class Shape(NamedTuple):
 
 
 class Shapes:
-    """Manages the degraded links of one run."""
+    """Manages the degraded links of one run. `holder` is the part of the mechanism in which held links wait."""
 
-    def __init__(self, backend: ShapingMechanism, blocked_by_us: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
-        self._backend, self._blocked_by_us, self._others = backend, blocked_by_us, others
+    def __init__(
+        self,
+        backend: ShapingMechanism,
+        blocked_by_us: Callable[[], set[AddressPair]],
+        others: OtherHarnesses,
+        holder: UserspaceShaper | None = None,
+    ) -> None:
+        self._backend, self._blocked_by_us, self._others, self._holder = backend, blocked_by_us, others, holder
         self._dropped: set[AddressPair] = set()  # pairs that we do not deliver because other harnesses block them
         self._faults: dict[str, Shape] = {}
         self._topology = Topology()
@@ -124,8 +132,8 @@ class Shapes:
                 self._reinstall()
                 raise
         took_ms = (time.monotonic() - start) * 1e3
-        if token in self._faults and self._limits_rate():
-            self._faults[token].base.update(self._counts())  # for `_list_overflowed`
+        if token in self._faults and (quality.hold or self._limits_rate()):
+            self._faults[token].base.update(self._counts())  # for `_list_overflowed` and `_explain_unheld`
         results = self._verify(token, pairs, {**obstacles, **waiting})
         for pair in results:  # a link to a node that is down cannot be verified yet; `reapply` degrades it after the restart
             if (pair["src"], pair["dst"]) in waiting:
@@ -173,11 +181,41 @@ class Shapes:
             "exercised": exercised,
             "in_place": not any(reasons),
             "pairs": results,
-            "idle": [[pair["src"], pair["dst"]] for pair in results if not pair["packets"].get("seen")],
+            "idle": [[pair["src"], pair["dst"]] for pair in results if not any(map(pair["packets"].get, ("seen", "held")))],
             "lasted_s": round(time.monotonic() - shape.since, 3),
         }
         why = interruption or next((why for why in reasons if why), "")
         return {**evidence, **({"why": why} if why else {}), **({"unverified": interruption} if interruption else {})}
+
+    def list_waiting(self) -> list[tuple[str, str, list[tuple[int, float]]]]:
+        """Return (source, destination, its bursts as (bytes, age), the oldest first) for each held link between two nodes."""
+        return [(*link, [(size, age_s) for age_s, size, _ in bursts]) for link, bursts in self._find_bursts().items()]
+
+    def release(self, counts: dict[Pair, int]) -> None:
+        """Deliver this many of the oldest bursts of each held link between two nodes."""
+        chosen = Counter(pair for link, bursts in self._find_bursts().items() for _, _, pair in bursts[: counts.get(link, 0)])
+        if self._holder is not None:
+            with self._recovering():
+                self._holder.release(chosen)
+
+    def _find_bursts(self) -> dict[Pair, list[tuple[float, int, AddressPair]]]:
+        """Return the bursts of each held link as (age, bytes, addresses), the oldest first. Two nodes may share several networks."""
+        links = sorted({link for shape in self._faults.values() if shape.quality.hold for link in shape.pairs})
+        if not links or self._holder is None:
+            return {}
+        with self._recovering():
+            waiting = self._holder.list_waiting()
+        bursts = {link: [(age, size, pair) for pair in self._address_pairs(*link) for size, age in waiting.get(pair, ())] for link in links}
+        return {link: sorted(each, reverse=True) for link, each in bursts.items()}
+
+    @contextlib.contextmanager
+    def _recovering(self) -> Iterator[None]:
+        """Record and repair a failure of the mechanism before the error is passed on."""
+        try:
+            yield
+        except OSError as error:
+            self._recover(error)
+            raise
 
     def reapply(self, places: dict[str, Any]) -> None:
         """Degrade the links of restarted nodes, which have a new namespace, a new port and possibly a new address."""
@@ -378,6 +416,15 @@ class Shapes:
         base = self._faults[token].base
         return {pair for pair, counts in self._counts().items() if counts["overflowed"] > base.get(pair, {}).get("overflowed", 0)}
 
+    def _explain_unheld(self, token: str, probed: Iterable[ProbePath]) -> dict[ProbePath, str]:
+        """Return a reason for each path on which a new hold has caught nothing. Missing probes alone would also fit a broken link."""
+        if token not in self._faults or not self._faults[token].quality.hold:
+            return {}
+        counts, base = self._counts(), self._faults[token].base
+        pairs = {path: (path.source, path.destination) for path in probed}
+        unheld = [path for path, pair in pairs.items() if counts.get(pair, {}).get("held", 0) <= base.get(pair, {}).get("held", 0)]
+        return {path: f"{path.source} to {path.destination}: the probes were lost instead of held" for path in unheld}
+
     def _verify(self, token: str, pairs: list[tuple[str, str]], obstacles: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
         """Send probe bursts over the links and return the evidence for each pair of nodes.
 
@@ -391,6 +438,7 @@ class Shapes:
         qualities = {path: desired[path.source, path.destination].quality for each in paths.values() for path in each}
         measurements, failed = measure(qualities)
         overflowed = self._list_overflowed(token)
+        failed |= self._explain_unheld(token, measurements)
         results = []
         for source, destination in pairs:
             checks = [

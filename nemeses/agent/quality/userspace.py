@@ -127,6 +127,17 @@ class UserspaceShaper:
             self._interceptor.set_intercepted({})
             raise
 
+    def list_waiting(self) -> dict[AddressPair, list[tuple[int, float]]]:
+        """Return the bursts that wait on each held pair, as (bytes, age). Raise OSError if the forwarder has exited."""
+        if self._pipe is None:
+            return {}
+        return {(source, destination): bursts for source, destination, bursts in self._request({"waiting": 1})}
+
+    def release(self, bursts: Mapping[AddressPair, int]) -> None:
+        """Deliver this many of the oldest bursts of each held pair. Raise OSError if the forwarder has exited."""
+        if self._pipe is not None:
+            self._request({"release": [[*pair, count] for pair, count in bursts.items()]})
+
     def _send_config(self) -> None:
         sink, defaults = self._interceptor.sink, select_default_pairs(self._degraded)
         links = [

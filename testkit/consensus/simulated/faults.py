@@ -7,13 +7,22 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.events.faults import Mechanism
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, NodeEvidence, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import (
+    HOLD_EFFECT,
+    Burst,
+    ClockChange,
+    Evidence,
+    HealEvidence,
+    NodeEvidence,
+    Pair,
+    UndoEvidence,
+)
 from testkit.consensus.simulation import Simulation
 
 MECHANISM = "simulated"
-EFFECTS = ("links", "shape:delay", "process", "pause", "disk:power", "clock")
+EFFECTS = ("links", "shape:delay", HOLD_EFFECT, "process", "pause", "disk:power", "clock")
 # About as long as in Docker. Faults that took no time would flatter a schedule.
-VERIFY_S, KILL_S, START_S = 0.15, 0.1, 0.3
+VERIFY_S, KILL_S, START_S, REQUEST_S = 0.15, 0.1, 0.3, 0.002
 UNACKNOWLEDGED_S = 0.2  # TCP goes on sending for about this long over a link whose way back is cut
 
 
@@ -24,6 +33,7 @@ class SimulatedFaults:
         self._get_simulation = get_simulation
         self._cuts: dict[str, set[Pair]] = {}
         self._delays: dict[str, dict[Pair, float]] = {}
+        self._holds: dict[str, set[Pair]] = {}
         self._down: dict[str, Sequence[str]] = {}
         self._paused: dict[str, Sequence[str]] = {}
         self._skewed: dict[str, Sequence[str]] = {}
@@ -40,10 +50,23 @@ class SimulatedFaults:
         asyncio.get_running_loop().call_later(UNACKNOWLEDGED_S, self._stall_ways_back, token)
         return await self._verify_links(pairs)
 
-    async def shape(self, token: str, pairs: Sequence[Pair], delay_ms: float, jitter_ms: float) -> Evidence:
+    async def shape(self, token: str, pairs: Sequence[Pair], delay_ms: float = 0, jitter_ms: float = 0, hold: int = 0) -> Evidence:
+        if hold:
+            self._holds[token] = {(source, destination) for source, destination in pairs}
+            return await self._verify_links(pairs)
         draw = self._simulation.machines[pairs[0][0]].random.uniform  # each link keeps one delay of the range
         self._delays[token] = {(source, destination): (delay_ms + draw(-jitter_ms, jitter_ms)) / 1e3 for source, destination in pairs}
         return await self._verify_links(pairs)
+
+    async def list_held(self) -> dict[Pair, list[Burst]]:
+        await asyncio.sleep(REQUEST_S)
+        now, links = self._simulation.now, self._simulation.links.items()
+        return {pair: [Burst(burst.size, now - burst.sent_at) for burst in link.bursts] for pair, link in links if link.is_held}
+
+    async def release(self, bursts: Mapping[Pair, int]) -> None:
+        await asyncio.sleep(REQUEST_S)
+        for pair, count in bursts.items():
+            self._simulation.release(*pair, count)
 
     async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
         self._paused[token] = nodes
@@ -73,6 +96,7 @@ class SimulatedFaults:
     async def undo(self, token: str) -> UndoEvidence:
         self._cuts.pop(token, None)
         self._delays.pop(token, None)
+        self._holds.pop(token, None)
         self._change_links()
         self._simulation.resume(*_release(self._paused, token))
         for node in _release(self._skewed, token):
@@ -88,7 +112,7 @@ class SimulatedFaults:
         return {"healed": True, "left": [], "ours": [], "tokens": tokens}
 
     async def traces(self) -> list[str]:
-        return [*self._cuts, *self._delays, *self._down, *self._paused, *self._skewed]
+        return [*self._cuts, *self._delays, *self._holds, *self._down, *self._paused, *self._skewed]
 
     def _stall_ways_back(self, token: str) -> None:
         if token in self._cuts:
@@ -100,6 +124,7 @@ class SimulatedFaults:
         for pair, link in self._simulation.links.items():
             link.is_cut = any(pair in cut for cut in self._cuts.values())
             link.delay_s = sum(delays.get(pair, 0.0) for delays in self._delays.values())
+            self._simulation.hold(*pair, is_held=any(pair in held for held in self._holds.values()))
 
     async def _verify_links(self, pairs: Sequence[Pair]) -> Evidence:
         self._change_links()

@@ -102,7 +102,7 @@ def choose_faults(setting, seed):
     excluded = EXCLUDED_FAULTS.get(setting, set())
     if seed % 2 and not excluded:
         return "default"
-    kinds = sorted(set(list_registered("faults")) - UNSURVIVABLE_FAULTS - excluded)
+    kinds = sorted(set(list_registered("faults")) - UNSURVIVABLE_FAULTS - excluded - {"release"})  # it needs a hold
     return ",".join(Random(f"{setting} {seed}").sample(kinds, 2))
 
 
