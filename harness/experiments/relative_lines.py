@@ -86,7 +86,7 @@ def _detach(line: Line, removed: Line) -> Line | None:
 
 def _inherit_trigger(line: Line, removed: Line) -> Line | None:
     """Return a line that starts when the removed one did, or None if that would make it wait for itself."""
-    if "name" in line and any(_mentions(text, line["name"]) for text in _as_list(removed.get("when", []))):
+    if waits_for(removed, line):
         return None
     inherited = {key: removed[key] for key in TRIGGER_KEYS if key in removed}
     if "when" in removed and "every" in inherited:  # then it is the fault's parameter
@@ -126,6 +126,11 @@ def _simplify_target(target: Any) -> str:
     """Return a selector as one alternative that can stand in another selector: "primary" for "primary of others of old"."""
     text = " and ".join(target) if isinstance(target, list) else str(target or "").partition("|")[0].strip()
     return text.partition(" of ")[0] if text.startswith("primary") else text
+
+
+def waits_for(line: Line, other: Line) -> bool:
+    """Return whether an event of the other line starts this one."""
+    return "name" in other and any(_mentions(text, other["name"]) for text in _as_list(line.get("when", [])))
 
 
 def _mentions(condition: Any, name: str) -> bool:

@@ -48,6 +48,7 @@ from splitbrain.harness.experiments.batch import (
     run_in_subprocess,
 )
 from splitbrain.harness.experiments.crash_names import has_finding
+from splitbrain.harness.experiments.held_parts import remove_held_parts
 from splitbrain.harness.experiments.reductions import (
     ShrinkCase,
     Variant,
@@ -198,7 +199,8 @@ class RunShrinker:
             lambda current: reduce_load(current, current.plan.nodes),
         ]
         if case.is_relative:
-            reductions = [remove_episodes, remove_relative_lines, simplify_sql, lambda current: use_fewest_nodes(current, min_nodes)]
+            reductions = [remove_episodes, remove_held_parts, remove_relative_lines, simplify_sql]
+            reductions.append(lambda current: use_fewest_nodes(current, min_nodes))
         for reduction in reductions:
             case = self._reduce_repeatedly(case, reduction)
         return case

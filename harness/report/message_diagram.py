@@ -217,7 +217,8 @@ def draw_messages(entries: Sequence[JournalEntry], network_start_ns: int = 0) ->
     column = {name: COLUMN_WIDTH // 2 + i * COLUMN_WIDTH for i, name in enumerate(order)}
     lines = [f"{'':>10}  " + "".join(name.center(COLUMN_WIDTH) for name in order).rstrip()]
     for entry in entries[:MAX_MESSAGES]:
-        line = f"{(entry.sent + network_start_ns) / 1e9:>8.3f} s  {_draw_arrow(entry, column)}  {_format_body(entry.body)}"
+        arrow = draw_arrow(entry.src, entry.dest, column, bool(entry.lost))
+        line = f"{(entry.sent + network_start_ns) / 1e9:>8.3f} s  {arrow}  {_format_body(entry.body)}"
         if note := _describe_delivery(entry):
             line += f"  {note}"
         lines.append(line)
@@ -226,17 +227,20 @@ def draw_messages(entries: Sequence[JournalEntry], network_start_ns: int = 0) ->
     return lines
 
 
-def _draw_arrow(entry: JournalEntry, column: Mapping[str, int]) -> str:
-    """Draw a message across the lifelines. `column` has the position of each."""
-    lane = [" "] * (COLUMN_WIDTH * len(column))
-    for i in column.values():
-        lane[i] = "│"
-    start, end = column[entry.src], column[entry.dest]
+def draw_lifelines(column: Mapping[str, int]) -> str:
+    """Draw a line without a message. `column` has the position of each lifeline."""
+    return "".join("│" if i in column.values() else " " for i in range(COLUMN_WIDTH * len(column)))
+
+
+def draw_arrow(source: str, destination: str, column: Mapping[str, int], is_lost: bool = False) -> str:
+    """Draw a message across the lifelines."""
+    lane = list(draw_lifelines(column))
+    start, end = column[source], column[destination]
     step = 1 if end > start else -1
     stop = end
     tip = ">" if step > 0 else "<"
     # The arrow of a lost message stops short of its destination.
-    if entry.lost:
+    if is_lost:
         stop -= 3 * step
         tip = "x"
     for i in range(start + step, stop, step):
