@@ -241,7 +241,7 @@ class ScheduleDriver:
     def _read_file(self, path: Path, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return a file's lines and its playable episodes. If it has none of those, the file that it names in `otherwise` replaces it."""
         data, context = load_schedule(path), self._context
-        features = list_features(cluster, self._episodes_limit_s)
+        features = list_features(cluster, self._episodes_limit_s, self.faults.keys() - context.impossible)
         uninstalled = cluster.hooks.difference(self.faults)  # an editable installation keeps the entry points that it began with
         read = read_episodes(data, path, context, features - uninstalled)
         listed = [episode for episode, _ in read]

@@ -43,7 +43,10 @@ FEATURES = (
     "disposable",
     "places",
     "search",
+    "steps",
+    "no-steps",
 )
+STEPPING_FAULTS = ("hold", "release", "kill")
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
@@ -67,8 +70,11 @@ class Episode(NamedTuple):
         return any(line.awaits_rare_call for line in self.parse_lines(context))
 
 
-def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
-    """Return the FEATURES of a system, in a run of at most `limit_s`. While its nodes are unknown, it is taken to have several."""
+def list_features(cluster: ScheduleCluster, limit_s: float = 0.0, faults: Collection[str] = ()) -> set[str]:
+    """Return the FEATURES of a system, in a run of at most `limit_s` that may inject these faults.
+
+    While its nodes are unknown, it is taken to have several.
+    """
     members = cluster.members or len(cluster.nodes) or MIN_REPLACEABLE_MEMBERS
     features = {"peers" if members > 1 else "single-node", *cluster.hooks}
     if members < MIN_REPLACEABLE_MEMBERS:
@@ -90,6 +96,10 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
         features.add("search")
     if limit_s >= defaults.ROUND_LIMIT:
         features.add("long-run")
+    # Controllers elect by leases and timers, which a hold cannot put in order. A search varies the times of its lines instead.
+    can_step = {"several-followers", "disposable"} <= features and features.isdisjoint({"controllers", "search"})
+    can_step &= members >= len(cluster.nodes)  # other nodes may be proxies or applications, and clients are never held
+    features.add("steps" if can_step and all(fault in faults for fault in STEPPING_FAULTS) else "no-steps")
     return features
 
 
