@@ -11,7 +11,6 @@ from splitbrain.harness.core.events.faults import Mechanism
 from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.nemesis.schedule import EpisodeStage
 from splitbrain.harness.core.op import FAIL, OK, Op
-from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.nemeses.schedule.tempo import WriteMeter
@@ -19,18 +18,11 @@ from testkit.harness.stored_events import to_pair
 from tests.checkers.coverage_runs import check_coverage, log_with_enough_ops
 from tests.nemeses.model_system import ModelSystem
 from tests.nemeses.played_episodes import play
-from tests.nemeses.schedule_drivers import S, driver, make_driver
+from tests.nemeses.schedule_drivers import S, default, driver
 
 NODES = ["n1", "n2", "n3"]
 ISOLATE = '[[episode]]\nschedule = "isolate-primary"\n'
 PAUSE = '[[episode]]\nschedule = "pause-primary"\n'
-
-
-def default(lacking=(), **changes):
-    effects = {find("faults", name).effect for name in list_registered("faults")}
-    mechanisms = {effect: Mechanism(effect, "m", works=effect not in lacking, why="no") for effect in effects}
-    fields = {"failover_s": 1.0, "time_limit_s": 30.0, "nodes": NODES, "elections": True, "mechanisms": mechanisms, **changes}
-    return make_driver(nemesis=["default"], **fields)
 
 
 def test_an_episode_ends_soon_after_the_failover_and_the_next_follows(tmp_path):

@@ -19,9 +19,9 @@ from testkit import virtual_time
 from testkit.consensus.raft.node import Raft
 from testkit.consensus.simulated.running import run
 from testkit.consensus.simulated.targets import SimulatedRaft
-from tests.nemeses.schedule.test_episodes import NODES, default
-from tests.nemeses.schedule_drivers import driver
+from tests.nemeses.schedule_drivers import default, driver
 
+NODES = ["n1", "n2", "n3"]
 REPLACED = {"chase-primaries", "restarts-in-election"}
 
 
