@@ -126,6 +126,15 @@ class SwarmLab:
             parent.wait(60)
         run("ip", "netns", "delete", f"{self._name}-{host}", check=False)
 
+    @contextlib.contextmanager
+    def cut_off(self, host: str) -> Iterator[None]:
+        """Take a running host off the switch for the length of the block."""
+        run("ip", "-n", self._switch, "link", "set", host, "nomaster")
+        try:
+            yield
+        finally:
+            run("ip", "-n", self._switch, "link", "set", host, "master", "lan")
+
     def remove(self) -> None:
         """End all hosts, and remove what they had."""
         for host in HOSTS:

@@ -10,7 +10,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.log_evidence import quote_text
 from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.events.projects import SubnetsRenewed
+from splitbrain.harness.core.events.projects import HostsAssumed, SubnetsRenewed
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.verdicts.fixes import Change, Fix
@@ -34,6 +34,8 @@ FIXED_ADDRESS_COST = (
 LOOKUP_COST = "new connections then depend on Docker's name server; with fixed addresses, you must keep track of those"
 NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your host, and correct the addresses that the nodes have stored")
 NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
+STACK_ACTION = "Let them know each other by name, and look it up for each new connection: Swarm cannot give a task a fixed address"
+STACK_COST = "new connections then depend on Docker's name server"
 
 
 def add_address_fixes(events: Events, results: Results) -> None:
@@ -44,7 +46,7 @@ def add_address_fixes(events: Events, results: Results) -> None:
 def add_subnet_fix(context: CheckContext, results: Results) -> None:
     """Name the new subnet as the cause of a broken system if a node goes on logging an address of the former one."""
     renewed, lines = context.log.first(SubnetsRenewed), context.service_lines
-    is_explained = any(fix.change == NEEDS_SUBNET for fix in results.fixes)
+    is_explained = any(fix.change == NEEDS_SUBNET or fix.action == STACK_ACTION for fix in results.fixes)
     if renewed is None or lines is None or is_explained or EXPLAINED_TYPES.isdisjoint(results.broken):
         return
     lost = [ip_network(subnet) for subnet in renewed.former if subnet not in renewed.present]
@@ -55,7 +57,7 @@ def add_subnet_fix(context: CheckContext, results: Results) -> None:
             if any(ip_address(address) in subnet for subnet in lost):
                 says = f"`down` and `up` brought another subnet, but {line.node} still uses the former address {address}"
                 says += f"; it{LOGGED_MARKER}{quote_text(line.text)}"
-                results.fixes.append(Fix(says, USE_NAMES, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET))
+                results.fixes.append(_fit(Fix(says, USE_NAMES, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET), context.log))
                 return
 
 
@@ -63,7 +65,13 @@ def select_address_fixes(events: Events, broken: Collection[str]) -> list[Fix]:
     """Return the fixes for a run whose anomalies have the types `broken`; none if nobody was seen to use an old address."""
     if EXPLAINED_TYPES.isdisjoint(broken):
         return []
-    return [fix for event in events.select(NodeMoved) for fix in _explain_callers(event.move)]
+    return [_fit(fix, events) for event in events.select(NodeMoved) for fix in _explain_callers(event.move)]
+
+
+def _fit(fix: Fix, events: Events) -> Fix:
+    """Return the fix for this project. Swarm ignores `ipv4_address`."""
+    is_stack = any(event.layout.tasks for event in events.select(HostsAssumed))
+    return Fix(fix.says, STACK_ACTION, MECHANISM, cost=STACK_COST, change=NEEDS_OWN_SETTINGS) if is_stack else fix
 
 
 def _explain_callers(move: RecordedMove) -> Iterator[Fix]:

@@ -29,6 +29,8 @@ def explain_hosts(evidence: Evidence, results: Results) -> None:
         return
     layout = event.layout
     results.tested["hosts"] = _describe_scope(layout)
+    if layout.tasks:
+        results.standing_risks = list(map(_do_without_fixed_addresses, results.standing_risks))
     results.standing_risks += _list_risks(layout)
     if results.valid is not False:
         return
@@ -39,6 +41,14 @@ def explain_hosts(evidence: Evidence, results: Results) -> None:
     if layout.tasks and hows and (fix := _explain_new_task(layout, hows, results)) is not None:
         coincidental = {*LOSS_RULES, returned_primaries.MECHANISM}  # whatever is lost also fits the settings about syncing
         results.fixes = [fix, *(other for other in results.fixes if other.mechanism not in coincidental)]
+
+
+def _do_without_fixed_addresses(risk: Fix) -> Fix:
+    """A target advises those against slow lookups, but Swarm ignores `ipv4_address`."""
+    if "ipv4_address" not in risk.action:
+        return risk
+    action = "Give these services a name server that answers at once for an unknown name, with `dns`: Swarm has no fixed addresses"
+    return Fix(risk.says, action, MECHANISM, cost="that name server must outlast the loss of a host", change=IN_STACK)
 
 
 def _describe_scope(layout: HostLayout) -> str:

@@ -37,6 +37,7 @@ class Placement(msgspec.Struct, frozen=True, omit_defaults=True):
     constraints  as in the file
     mounts       mount point -> what a task finds there
     has_service_address  its name leads to a load balancer's address, and not to its tasks
+    has_task_address     others may know its tasks' addresses all the same
     may_share_volume     it is one of several replicas, which use one volume if they meet on a host
     """
 
@@ -46,6 +47,7 @@ class Placement(msgspec.Struct, frozen=True, omit_defaults=True):
     constraints: tuple[str, ...] = ()
     mounts: dict[str, Storage] = {}
     has_service_address: bool = False
+    has_task_address: bool = False
     may_share_volume: bool = False
     update: Update = Update()
 
@@ -119,6 +121,7 @@ class HostLayout(msgspec.Struct, frozen=True, omit_defaults=True):
     no_task       why it has no `tasks`
     tasks         in a stack: the system's servers, with the primaries first
     behind_address  in a stack: the services that monitors know, or that know each other, by a service address
+    origins       each service of the copy that stands for one task -> its service in the file
     """
 
     count: int = 0
@@ -130,6 +133,13 @@ class HostLayout(msgspec.Struct, frozen=True, omit_defaults=True):
     no_task: str = NO_STACK
     tasks: tuple[Task, ...] = ()
     behind_address: tuple[str, ...] = ()
+    origins: dict[str, str] = {}
+
+    def is_address_kept(self) -> bool:
+        """Return whether the primary is called only at a service address, which outlasts its tasks. Monitors learn a task's own."""
+        placements = [task.placement for task in self.list_leading_tasks()]
+        is_called_by_service = all(each.has_service_address and not each.has_task_address for each in placements)
+        return bool(placements) and is_called_by_service and not self.behind_address
 
     def list_leading_tasks(self) -> list[Task]:
         """Return the primaries' tasks. Without a known primary, any server stands in."""

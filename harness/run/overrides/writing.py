@@ -146,7 +146,11 @@ def _plan_copy(plan: Plan, events: Events) -> Plan:
 def _edit(fix: Fix, events: Events) -> EditedFix:
     if fix.change is None:
         raise Unwritable("Splitbrain cannot write this setting")
-    return EditedFix(fix.action, fix.change, _list_edits(fix, fix.change, events))
+    origins = {name: service for event in events.select(HostsAssumed) for name, service in event.layout.origins.items()}
+    edits = _list_edits(fix, fix.change, events)
+    if split := next((origins[edit.service] for edit in edits if edit.service in origins), ""):
+        raise Unwritable(f"each task of {split} has its own data, and Splitbrain cannot keep that through a change")
+    return EditedFix(fix.action, fix.change, edits)
 
 
 def _list_edits(fix: Fix, change: Change, events: Events) -> list[Edit]:

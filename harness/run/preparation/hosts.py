@@ -63,6 +63,7 @@ def survey_hosts(hosting: Hosting, system: SystemReport | None, containers: Coll
             layout,
             tasks=tuple(sorted(tasks, key=lambda task: not task.is_primary)),
             behind_address=tuple(sorted(behind)) if system.coordination.are_monitors else (),
+            origins={name: each.service for name, each in hosting.placements.items() if name != each.service},
         )
     if hosting.count == 1 or (not hosting.is_stack and not hosting.count and len(hosts) == 1):
         return replace(layout, no_host=ONE_HOST)

@@ -9,11 +9,13 @@ import pytest
 from splitbrain.harness.check.remedies.addresses import select_address_fixes
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import HostsAssumed
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.addresses import Move
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.records.hosts import HostLayout, Placement, Task
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.survey import NodeRow
 from splitbrain.harness.run.recovery import moved_nodes
@@ -62,6 +64,13 @@ async def test_a_proxy_that_keeps_the_old_address_has_not_recovered(follow):
     (fix,) = select_address_fixes(Events.of(events), ["not-recovered"])
     assert fix.says == "n1 moved from 10.0.0.2 to 10.0.0.9, but n3 still connects to the old address"
     assert "`resolvers`" in fix.action
+
+
+async def test_a_stack_is_not_advised_to_fix_addresses(follow):
+    events, _ = await follow(n3=1000)
+    stack = encode_event(HostsAssumed(HostLayout(tasks=(Task("db", Placement("db"), "local"),))))
+    (fix,) = select_address_fixes(Events.of([*events, stack]), ["not-recovered"])
+    assert "n3 still connects" in fix.says and "ipv4_address" not in fix.action
 
 
 @pytest.mark.parametrize("cache_s", [10, 60, PROXY_LIMIT_S - 1])

@@ -24,7 +24,7 @@ from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
-from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import write_made_up_secrets
+from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mount_made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
@@ -113,7 +113,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
-                write_made_up_secrets(form.model, folder)
+                mount_made_up_secrets(engine, form)
                 _provide_images(supply, form, settings)
             followers = list_followers(blueprint.model["services"], blueprint.data_services)  # while all mounts have the long syntax
             copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy)

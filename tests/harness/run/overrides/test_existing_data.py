@@ -381,3 +381,11 @@ def test_a_stack_gets_no_fix_whose_steps_and_lock_swarm_would_ignore():
         print(json.dumps(hosts), file=events)
     override = write(part)
     assert (override.file, list(override.unapplied)) == ("", ["Fix it"])
+
+
+def test_a_fix_for_tasks_with_their_own_data_is_left_out():
+    part = make_stored_part()
+    with Path(part.path, "events.jsonl").open("a") as events:
+        print(json.dumps({"time": 0, "event": "hosts", "layout": {"origins": {"db": "store"}}}), file=events)
+    override = write(part)
+    assert not override.file and "store" in override.unapplied["Fix it"]

@@ -107,6 +107,14 @@ def test_a_moved_task_loses_only_what_is_known_to_be_local():
     assert design("reschedule", {"db1": "a"}).inapplicable
 
 
+@pytest.mark.parametrize(
+    ("placed", "is_played"),
+    [({}, True), ({"has_service_address": True}, False), ({"has_service_address": True, "has_task_address": True}, True)],
+)
+def test_a_service_address_outlasts_its_task(placed, is_played):
+    assert (not design("new-address", {"db1": "", "db2": ""}, is_stack=True, **placed).inapplicable) == is_played
+
+
 def test_an_update_follows_its_settings():
     tasks = dict.fromkeys(["db1", "db2", "db3"], "")
     row = design("update", tasks, is_stack=True, service="db", update=Update("start-first", 2, 7.0))

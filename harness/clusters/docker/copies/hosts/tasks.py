@@ -53,7 +53,7 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
         for task in tasks:
             service = services[task.name] = copy.deepcopy(original)
             node_name = re.sub(r"[^\w.-]+", "-", task.tie.host or f"host-{task.slot}")
-            _fill_service(service, model["volumes"], list_template_values(f"{stack}_{name}", task.slot, node_name))
+            _fill_service(service, model["volumes"], list_template_values(stack, name, task.slot, node_name))
             placements[task.name] = _describe(model, name, service, task, len(tasks))
             places[task.name] = task.name if _is_apart_from_peers(name, ties, data_services, originals) else task.place
             for key in SWARM_ONLY_KEYS:
@@ -119,11 +119,13 @@ def _list_writable_mounts(service: Model) -> list[Model]:
 
 def _fill_service(service: Model, volumes: Model, values: dict[str, str]) -> None:
     """Fill in a task's templates. A volume with one in its name becomes a volume for each value."""
+    variables = service.get("environment") or {}
+    own_names = [values["Task.Name"]] if "Task.Name" in TEMPLATE.findall(json.dumps(variables)) else []  # that of its container
     if "hostname" in service:
         service["hostname"] = fill_templates(service["hostname"], values)
-        for settings in service["networks"].values():
-            settings["aliases"] = list(dict.fromkeys([*settings["aliases"], service["hostname"]]))
-    variables = service.get("environment") or {}
+        own_names.append(service["hostname"])
+    for settings in service["networks"].values():
+        settings["aliases"] = list(dict.fromkeys([*settings["aliases"], *own_names]))
     variables.update({key: fill_templates(value, values) for key, value in variables.items() if isinstance(value, str)})
     for mount in service.get("volumes", ()):
         mount["target"] = fill_templates(mount["target"], values)
@@ -146,9 +148,18 @@ def _describe(model: Model, name: str, service: Model, task: _Task, tasks: int) 
         list_constraints(service),
         classify_mounts(model["services"][name], service, volumes),
         has_service_address=service["deploy"].get("endpoint_mode") != "dnsrr",
+        has_task_address=_may_be_called_by_task(model, name),
         may_share_volume=tasks > 1 and not task.tie.host and not update.is_exclusive and has_common_volume,
         update=update,
     )
+
+
+def _may_be_called_by_task(model: Model, name: str) -> bool:
+    """Return whether the file gives others a name that leads to a task, and not to its service."""
+    service = model["services"][name]
+    settings = [[each.get(key) for key in ("environment", "command", "entrypoint")] for each in model["services"].values()]
+    is_named = re.search(rf"tasks\.(\S*_)?{re.escape(name)}(?![\w-])", json.dumps(settings)) is not None
+    return is_named or service.get("hostname", name) != name or count_replicas(service) > 1 or service["deploy"].get("mode") == "global"
 
 
 def _separate_storage(model: Model, places: dict[str, str]) -> None:

@@ -8,14 +8,18 @@ from __future__ import annotations
 import hashlib
 import re
 
-TEMPLATE = re.compile(r"\{\{-?\s*\.(Service\.(?:ID|Name)|Node\.(?:ID|Hostname)|Task\.(?:ID|Name|Slot))\s*-?\}\}")
+FIELD = r"\.(Service\.(?:ID|Name)|Node\.(?:ID|Hostname)|Task\.(?:ID|Name|Slot))"
+STACK_LABEL = r'index\s+\.Service\.Labels\s+\\?"com\.docker\.stack\.namespace\\?"'  # also within JSON
+TEMPLATE = re.compile(rf"\{{\{{-?\s*(?:{FIELD}|{STACK_LABEL})\s*-?\}}\}}")
 ID_LENGTH = 25
 
 
-def list_template_values(service: str, slot: str, host: str) -> dict[str, str]:
-    """Return the value of each template for one task. `service` has the name of its stack in front."""
+def list_template_values(stack: str, name: str, slot: str, host: str) -> dict[str, str]:
+    """Return the value of each template for one task of the service with this name."""
+    service = f"{stack}_{name}"
     task_id = make_id(f"{service}.{slot}")
     return {
+        "Stack": stack,
         "Service.ID": make_id(service),
         "Service.Name": service,
         "Node.ID": make_id(host),
@@ -28,7 +32,7 @@ def list_template_values(service: str, slot: str, host: str) -> dict[str, str]:
 
 def fill_templates(text: str, values: dict[str, str]) -> str:
     """Return the text with these values."""
-    return TEMPLATE.sub(lambda template: values[template[1]], text)
+    return TEMPLATE.sub(lambda template: values[template[1] or "Stack"], text)
 
 
 def differs_for_each_task(text: str) -> bool:

@@ -2,16 +2,18 @@
 
 import json
 import stat
+import subprocess
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import write_made_up_secrets
+from splitbrain.harness.clusters.docker.copies.hosts import made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.engine.helper import HelperResult
 from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ONEOFF, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -187,18 +189,43 @@ def test_the_settings_of_an_update():
     assert hosting.placements["db"].update == Update("start-first", 0, 90.0)
 
 
-def test_an_external_secret_gets_one_readable_value_in_all_copies(tmp_path):
-    values = []
-    for folder in (tmp_path / "first", tmp_path / "second"):
-        folder.mkdir()
-        model, _ = translate({"db": {**DB, "secrets": [{"source": "key"}]}}, secrets={"key": {"external": True}})
-        isolated = isolate_model(model, SOURCE, "abc123").model
-        write_made_up_secrets(isolated, folder)
-        file = Path(isolated["secrets"]["key"]["file"])
-        assert file.parent == folder
-        assert file.stat().st_mode & stat.S_IROTH
-        values.append(file.read_text())
-    assert values[0] == values[1] != ""
+def test_an_external_secret_is_a_file_on_the_host_of_the_engine(monkeypatch, tmp_path):
+    def run_once(_engine, command, *_):
+        script = command[-1].replace("/run/secrets", str(tmp_path))
+        return HelperResult(subprocess.run([*command[:-1], script]).returncode, "", "")
+
+    monkeypatch.setattr(made_up_secrets, "run_once", run_once)
+    engine = Mock()
+    engine.api.create_volume.return_value = {"Name": "v", "Mountpoint": str(tmp_path)}
+    secrets = {"key": {"external": True, "name": "a key; $(false)"}}
+    model, _ = translate({"db": {"image": "redis", "secrets": [{"source": "key", "target": "word"}]}}, secrets=secrets)
+    blueprint = isolate_model(model, SOURCE, "abc123")
+    made_up_secrets.mount_made_up_secrets(engine, blueprint)
+    (mount,) = blueprint.model["services"]["db"]["volumes"]
+    assert (mount["target"], mount["read_only"], blueprint.model["secrets"]) == ("/run/secrets/word", True, {})
+    assert Path(mount["source"]).read_text() == made_up_secrets.make_up_value("a key; $(false)")
+    assert Path(mount["source"]).stat().st_mode & stat.S_IROTH
+
+
+def test_the_names_of_a_task_and_of_its_stack_are_filled_in():
+    variables = {"SELF": "{{.Task.Name}}", "STACK": '{{ index .Service.Labels "com.docker.stack.namespace" }}'}
+    db = translate({"db": {**DB, "environment": variables}})[0]["services"]["db"]
+    assert db["environment"]["STACK"] == "shop"
+    assert db["environment"]["SELF"] in db["networks"]["default"]["aliases"]
+
+
+@pytest.mark.parametrize(
+    ("db", "command", "has_task_address"),
+    [
+        ({}, "db:6379", False),
+        ({"hostname": "db"}, "db", False),
+        ({}, "tasks.shop_db", True),
+        ({"hostname": "db{{.Task.Slot}}"}, "db1", True),
+    ],
+)
+def test_whether_a_service_is_known_by_its_tasks(db, command, has_task_address):
+    _, hosting = translate({"db": {**DB, **db}, "app": {"image": "app", "command": ["serve", command]}})
+    assert hosting.placements["db"].has_task_address == has_task_address
 
 
 def test_labels_name_the_hosts_of_a_compose_file():

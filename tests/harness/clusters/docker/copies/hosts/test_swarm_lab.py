@@ -97,19 +97,44 @@ def describe_sentinels(image, down_after_ms, is_pinned):
     return services
 
 
+def fill_sentinels(lab, stack):
+    """Return the primary's task, once all Sentinels know each other and the replicas have its writes."""
+
+    def knows_all():
+        answers = [lab.call(task, "redis-cli", "-p", 26379, "info") for n in "123" for task in lab.list_tasks(f"{stack}_sentinel{n}")]
+        return sum("slaves=2,sentinels=3" in answer for answer in answers) == 3
+
+    primary = fill_redis(lab, f"{stack}_redis1")
+    wait_for("the Sentinels", lambda: knows_all() and count_members(lab, f"{stack}_redis3") == WRITES)
+    return primary
+
+
+def test_sentinel_whose_primary_is_cut_off_with_its_host(lab, images, tmp_path):
+    file = write_stack(tmp_path, describe_sentinels(images["redis"], 3000, is_pinned=True))
+    with lab.deploy(file) as stack:
+        old = fill_sentinels(lab, stack)
+
+        def find_successor():
+            services = [f"{stack}_redis{n}" for n in "23"]
+            return next((each for each in services for task in lab.list_tasks(each) if "master" in lab.call(task, "redis-cli", "role")), "")
+
+        with lab.cut_off(old.host):
+            successor = wait_for("a new primary", find_successor)
+            acknowledged = int(lab.call(old, "redis-cli", "sadd", "s", *range(WRITES, 2 * WRITES)))
+        wait_for("the old primary to follow", lambda: count_members(lab, f"{stack}_redis1") == WRITES)
+        found = count_members(lab, successor)
+    row, _ = play_row(file, "host-isolation")
+    assert (acknowledged, found) == (WRITES, WRITES)
+    assert (row["valid"], bool(row["lost"]), bool(row["two_primaries_s"])) == (False, True, True)
+
+
 @pytest.mark.parametrize(
     ("down_after_ms", "failure", "kept"), [(60_000, "reschedule", 0), (3000, "reschedule", WRITES), (3000, "host-crash", WRITES)]
 )
 def test_sentinel_whose_primary_loses_its_host(lab, images, tmp_path, down_after_ms, failure, kept):
     file = write_stack(tmp_path, describe_sentinels(images["redis"], down_after_ms, is_pinned=failure == "host-crash"))
     with lab.deploy(file) as stack:
-        host = fill_redis(lab, f"{stack}_redis1").host
-
-        def knows_all():
-            answers = [lab.call(task, "redis-cli", "-p", 26379, "info") for n in "123" for task in lab.list_tasks(f"{stack}_sentinel{n}")]
-            return sum("slaves=2,sentinels=3" in answer for answer in answers) == 3
-
-        wait_for("the Sentinels", lambda: knows_all() and count_members(lab, f"{stack}_redis3") == WRITES)
+        host = fill_sentinels(lab, stack).host
         lab.crash(host)
         began = time.monotonic()
 
