@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -79,10 +78,7 @@ class TaskChange:
             del self._waiting[node]
         await self._plane.start(self._nodes)
         if self._is_emptied and self._editor.after_emptying is not None:
-            is_total = set(self._nodes).issuperset(list_data_nodes(self._running.cluster))
-            # An empty member may never start. On a busy machine, the wait for it must not outlast the heal's limit, and be repeated.
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._editor.after_emptying(is_total), None if is_total else SERVE_S)
+            await self._editor.after_emptying(set(self._nodes).issuperset(list_data_nodes(self._running.cluster)))
         elif self._how == START_FIRST:  # until a new server serves, its exits belong to this fault
             await asyncio.gather(*(self._running.serves(node, SERVE_S) for node in self._nodes))
         return {"exercised": True, "in_place": True}

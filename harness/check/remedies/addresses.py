@@ -34,7 +34,10 @@ FIXED_ADDRESS_COST = (
 LOOKUP_COST = "new connections then depend on Docker's name server; with fixed addresses, you must keep track of those"
 NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your host, and correct the addresses that the nodes have stored")
 NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
-STACK_ACTION = "Let them know each other by name, and look it up for each new connection: Swarm cannot give a task a fixed address"
+STACK_ACTION = (
+    "Swarm cannot fix a task's address, so let each caller use a name, and look it up for each new connection. "
+    "One that uses a service address needs no change, which the copy cannot show"
+)
 STACK_COST = "new connections then depend on Docker's name server"
 
 
@@ -46,7 +49,7 @@ def add_address_fixes(events: Events, results: Results) -> None:
 def add_subnet_fix(context: CheckContext, results: Results) -> None:
     """Name the new subnet as the cause of a broken system if a node goes on logging an address of the former one."""
     renewed, lines = context.log.first(SubnetsRenewed), context.service_lines
-    is_explained = any(fix.change == NEEDS_SUBNET or fix.action == STACK_ACTION for fix in results.fixes)
+    is_explained = any(fix.change == NEEDS_SUBNET or fix.action.startswith(STACK_ACTION) for fix in results.fixes)
     if renewed is None or lines is None or is_explained or EXPLAINED_TYPES.isdisjoint(results.broken):
         return
     lost = [ip_network(subnet) for subnet in renewed.former if subnet not in renewed.present]
@@ -71,7 +74,10 @@ def select_address_fixes(events: Events, broken: Collection[str]) -> list[Fix]:
 def _fit(fix: Fix, events: Events) -> Fix:
     """Return the fix for this project. Swarm ignores `ipv4_address`."""
     is_stack = any(event.layout.tasks for event in events.select(HostsAssumed))
-    return Fix(fix.says, STACK_ACTION, MECHANISM, cost=STACK_COST, change=NEEDS_OWN_SETTINGS) if is_stack else fix
+    if not is_stack:
+        return fix
+    _, _, advice = fix.action.partition(f"{FIX_ADDRESSES}. ")  # the settings of a known program
+    return Fix(fix.says, ". ".join(filter(None, [STACK_ACTION, advice])), MECHANISM, cost=STACK_COST, change=NEEDS_OWN_SETTINGS)
 
 
 def _explain_callers(move: RecordedMove) -> Iterator[Fix]:

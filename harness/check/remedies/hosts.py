@@ -99,7 +99,7 @@ def _is_unpinned(task: Task) -> bool:
 
 def _starts_first(task: Task) -> bool:
     update = task.placement.update
-    return update.order == START_FIRST and task.storage != "new" and (not update.is_exclusive or task.storage == "shared")
+    return update.order == START_FIRST and task.storage != "new" and (not update.is_exclusive or task.storage in ("shared", "unknown"))
 
 
 def _name(layout: HostLayout, is_wanted: Callable[[Task], bool]) -> str:

@@ -16,7 +16,7 @@ def explain_no_move(layout: Layout) -> str:
     """Return why a new address is impossible or would test nothing, or ""."""
     if layout.addressing.unmovable:
         return layout.addressing.unmovable
-    if layout.hosts.is_address_kept():
+    if layout.hosts.is_address_kept() and layout.explain_no_takeover():  # members that fail over may tell each other their own
         return "it has a service address, which Swarm keeps"
     if not layout.addressing.has_callers and not layout.has_front:
         return "it has no peers and no known proxy; to test one, add --via"

@@ -149,7 +149,7 @@ def _edit(fix: Fix, events: Events) -> EditedFix:
     origins = {name: service for event in events.select(HostsAssumed) for name, service in event.layout.origins.items()}
     edits = _list_edits(fix, fix.change, events)
     if split := next((origins[edit.service] for edit in edits if edit.service in origins), ""):
-        raise Unwritable(f"each task of {split} has its own data, and Splitbrain cannot keep that through a change")
+        raise Unwritable(f"each task of {split} is a service of its own in the copy, so Splitbrain cannot check an override of it")
     return EditedFix(fix.action, fix.change, edits)
 
 

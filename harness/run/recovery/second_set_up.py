@@ -54,14 +54,16 @@ class SecondSetUp:
     async def restore(self, occasion: str, is_total: bool) -> None:
         """Do the same after something else has emptied some nodes, or all."""
         self._occasion = occasion
-        await self._restore(is_total, has_hit_holders=True)
+        # An empty member may never start. On a busy machine, the wait for it must not outlast the heal's limit, and be repeated.
+        await self._restore(is_total, has_hit_holders=True, max_start_s=None if is_total else MAX_START_S)
 
-    async def _restore(self, is_total: bool, has_hit_holders: bool) -> None:
+    async def _restore(self, is_total: bool, has_hit_holders: bool, max_start_s: float | None = None) -> None:
         if is_total:
             await self._try_set_up()
         else:
             self._was_withheld = bool(self._plan.set_up)
-        await self._await_first_start()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._await_first_start(), max_start_s)
         if self._plan.via and has_hit_holders:
             deadline = start_ready_timeout(self._system.target)
             while deadline.left() and await self._open_client():

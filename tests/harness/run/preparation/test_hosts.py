@@ -112,7 +112,8 @@ def test_a_moved_task_loses_only_what_is_known_to_be_local():
     [({}, True), ({"has_service_address": True}, False), ({"has_service_address": True, "has_task_address": True}, True)],
 )
 def test_a_service_address_outlasts_its_task(placed, is_played):
-    assert (not design("new-address", {"db1": "", "db2": ""}, is_stack=True, **placed).inapplicable) == is_played
+    assert (not design("new-address", {"db1": ""}, is_stack=True, **placed).inapplicable) == is_played
+    assert not design("new-address", {"db1": "", "db2": ""}, is_stack=True, **placed).inapplicable
 
 
 def test_an_update_follows_its_settings():

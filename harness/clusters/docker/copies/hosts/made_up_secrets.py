@@ -17,6 +17,7 @@ from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.secrets.secret_search import SECRETS_FOLDER
 
+BY_PATH = "/secrets-by-path"  # the volume as the services mount it; under WSL 2, Docker Desktop may show an empty folder there
 _SEED = secrets.token_bytes(16)  # all copies of one command get the same values
 
 
@@ -55,8 +56,9 @@ def _store_values(engine: Engine, blueprint: Blueprint, names: Iterable[str]) ->
     """Write a file for each secret, which any user may read, as in Swarm. Return their folder on the Engine's host."""
     volume = engine.api.create_volume(f"{blueprint.project}-secrets", labels=blueprint.make_labels("volume"))
     script = "".join(f"printf {make_up_value(name)} > {SECRETS_FOLDER}/{make_id(name)}; " for name in names)
-    command = ["sh", "-ec", f"umask 333; {script}"]
-    result = run_once(engine, command, blueprint.make_labels("once"), {"mounts": [Mount(SECRETS_FOLDER, volume["Name"], no_copy=True)]})
+    command = ["sh", "-ec", f"umask 333; {script} diff -r {SECRETS_FOLDER} {BY_PATH} >&2"]
+    mounts = [Mount(SECRETS_FOLDER, volume["Name"], no_copy=True), Mount(BY_PATH, volume["Mountpoint"], type="bind", read_only=True)]
+    result = run_once(engine, command, blueprint.make_labels("once"), {"mounts": mounts})
     if result.code:
         raise SetupError(f"the made-up secrets could not be written: {result.err.strip()}", "nothing was started", "give each a `file`")
     return str(volume["Mountpoint"])

@@ -49,7 +49,8 @@ def read_labelled_hosting(model: Model, count: int) -> Hosting:
 
 def check_host_count(hosting: Hosting) -> Hosting:
     """Return the hosting. Raise UsageError if it has more hosts than the user has said. A host may have several node labels."""
-    named = sorted({each.host for each in hosting.placements.values() if each.host and not each.is_by_label} - {EVERY_HOST})
+    hosts = {each.host for each in hosting.placements.values()} - {"", EVERY_HOST}
+    named = sorted(host for host in hosts if not host.startswith("the "))  # a description may be that of a named one
     if 0 < hosting.count < len(named):
         problem = f"--hosts is {hosting.count}, but the services are on {len(named)} hosts: {', '.join(named)}"
         raise UsageError(problem, "nothing was started", "correct the number, or leave out --hosts")
@@ -61,8 +62,13 @@ def list_constraints(service: Model) -> tuple[str, ...]:
     return tuple(((service.get("deploy") or {}).get("placement") or {}).get("constraints") or ())
 
 
-def find_tie(service: Model, count: int) -> Tie:
-    """Return the one host on which a stack's service can run, if there is one. `count` is the number of hosts, or 0."""
+def find_ties(services: Model, count: int) -> dict[str, Tie]:
+    """Return the one host on which each of a stack's services can run, if there is one. `count` is the number of hosts, or 0."""
+    named = {_find_named_host(_read_constraints(service, "==")) for service in services.values()} - {""}
+    return {name: _find_tie(service, count, named) for name, service in services.items()}
+
+
+def _find_tie(service: Model, count: int, named: set[str]) -> Tie:
     if count == 1:
         return Tie(ONLY_HOST)
     wanted, avoided = (_read_constraints(service, operator) for operator in ("==", "!="))
@@ -74,8 +80,10 @@ def find_tie(service: Model, count: int) -> Tie:
         return Tie()
     # A second manager would only make the Swarm less available.
     if role := wanted.get("node.role", "").lower() or OTHER_ROLE.get(avoided.get("node.role", "").lower()):
-        return Tie(f"the {role}", is_by_label=True)
-    return Tie(f"the host other than {other}", is_by_label=True) if (other := _find_named_host(avoided)) else Tie()
+        return Tie(f"the {role}", is_by_label=role == "manager")
+    if other := _find_named_host(avoided):
+        return Tie(min(named - {other}, default=f"the host other than {other}"))
+    return Tie()
 
 
 def _read_constraints(service: Model, operator: str) -> dict[str, str]:

@@ -58,7 +58,7 @@ def _set_restart_policy(service: Model) -> None:
     is_job = str(deploy.get("mode")).endswith("-job")
     condition = given.get("condition") or ANY_EXIT
     policy: Model = {"condition": ON_FAILURE if is_job and condition == ANY_EXIT else condition}
-    if policy["condition"] == ON_FAILURE and int(given.get("max_attempts") or 0):  # Docker has no limit for the other conditions
+    if policy["condition"] == ON_FAILURE and int(given.get("max_attempts") or 0) > 0:  # Docker has no limit for the other conditions
         policy["max_attempts"] = _match_attempts(int(given["max_attempts"]), read_duration_s(given.get("delay") or SWARM_DELAY))
     deploy["restart_policy"] = policy
 

@@ -19,13 +19,13 @@ from splitbrain.harness.clusters.docker.copies.hosts.placements import (
     Tie,
     classify_mount,
     classify_mounts,
-    find_tie,
+    find_ties,
     list_constraints,
     read_update,
 )
 from splitbrain.harness.clusters.docker.copies.hosts.templates import TEMPLATE, fill_templates, list_template_values, make_id
 from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
-from splitbrain.harness.clusters.docker.copies.project.data_services import identify_image, list_data_services
+from splitbrain.harness.clusters.docker.copies.project.data_services import are_peers, list_data_services
 from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
 from splitbrain.harness.core.records.hosts import Placement
 
@@ -45,7 +45,7 @@ class _Task(NamedTuple):
 def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placement]:
     """Replace the project's services by those of the copy, and return their placements."""
     originals, data_services = model["services"], list_data_services(model["services"])
-    ties = {name: find_tie(service, count) for name, service in originals.items()}
+    ties = find_ties(originals, count)
     hosts = _name_hosts(list(ties.values()), count)
     services, placements, places = {}, {}, {}
     for name, original in originals.items():
@@ -55,7 +55,7 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
             node_name = re.sub(r"[^\w.-]+", "-", task.tie.host or f"host-{task.slot}")
             _fill_service(service, model["volumes"], list_template_values(stack, name, task.slot, node_name))
             placements[task.name] = _describe(model, name, service, task, len(tasks))
-            places[task.name] = task.name if _is_apart_from_peers(name, ties, data_services, originals) else task.place
+            places[task.name] = _choose_place(task, name, ties, {store: originals[store] for store in data_services})
             for key in SWARM_ONLY_KEYS:
                 service["deploy"].pop(key, None)
             if len(tasks) > 1:
@@ -68,13 +68,15 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
     return placements
 
 
-def _is_apart_from_peers(name: str, ties: dict[str, Tie], data_services: Sequence[str], services: Model) -> bool:
-    """Return whether a store has several services that may run on the same hosts. They are taken to get one each."""
+def _choose_place(task: _Task, name: str, ties: dict[str, Tie], stores: Model) -> str:
+    """Peers such as db1 and db2 that may run on the same hosts are taken to get one each. The first shares it with their other users."""
     tie = ties[name]
-    if name not in data_services or (tie.host and not tie.is_by_label):
-        return False
-    peers = (other for other in data_services if other != name and identify_image(services[other]) == identify_image(services[name]))
-    return any(ties[peer] == tie for peer in peers)
+    if name not in stores or (tie.host and not tie.is_by_label) or stores[name]["deploy"].get("mode") == "global":
+        return task.place
+    first, *others = [other for other in stores if ties[other] == tie and are_peers(stores, name, other)]
+    if not others:
+        return task.place
+    return task.place if name == first and task.place else task.name
 
 
 def _name_hosts(ties: Sequence[Tie], count: int) -> list[str]:
@@ -158,7 +160,7 @@ def _may_be_called_by_task(model: Model, name: str) -> bool:
     """Return whether the file gives others a name that leads to a task, and not to its service."""
     service = model["services"][name]
     settings = [[each.get(key) for key in ("environment", "command", "entrypoint")] for each in model["services"].values()]
-    is_named = re.search(rf"tasks\.(\S*_)?{re.escape(name)}(?![\w-])", json.dumps(settings)) is not None
+    is_named = re.search(rf"tasks\.(\{{\{{|(\S*_)?{re.escape(name)}(?![\w-]))|\.Task\.Name", json.dumps(settings)) is not None
     return is_named or service.get("hostname", name) != name or count_replicas(service) > 1 or service["deploy"].get("mode") == "global"
 
 

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.copies.isolation.binds import list_binds
 from splitbrain.harness.clusters.docker.copies.isolation.networks import Namesake, count_replicas
@@ -33,7 +35,7 @@ class OriginalSurvey:
     mounted    the paths that they mount writable
     others     all further names and ids of running containers and of projects' objects, such as an original's from another checkout
     notes      how a running original was started otherwise than the copy
-    is_started_from_files  Compose has made a container from these very files, and not only one of a project with their name
+    is_started_from_files  Compose has made a container from all of these files, and not only from some, or under their name
     """
 
     namesakes: Sequence[Namesake] = ()
@@ -74,7 +76,7 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
         mounted=[path for container in containers for path in _list_writable_paths(container, declared)],
         others=sorted(set(others) - set(objects)),
         notes=list(dict.fromkeys(_describe_differences(replicas, model, source))),
-        is_started_from_files=any(_is_started_from(each, source) for each in replicas),
+        is_started_from_files=any(_has_all_files(each, source) for each in replicas),
     )
 
 
@@ -120,6 +122,10 @@ def _is_started_from(container: Listed, source: CopySource) -> bool:
         if _is_among(name if is_in_same_folder else os.path.join(folder, name), source.files):
             return True
     return False
+
+
+def _has_all_files(container: Listed, source: CopySource) -> bool:
+    return all(_is_started_from(container, replace(source, files=(file,), project_directory=source.folder)) for file in source.files)
 
 
 def _make_namesake(container: Listed, networks: Sequence[Listed]) -> Namesake:

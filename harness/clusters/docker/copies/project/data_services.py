@@ -28,7 +28,7 @@ def list_data_services(services: Model) -> list[str]:
     """Return the services that seem to be a store, or a part of one."""
     found = [name for name, service in services.items() if _is_known_store(name, service) or owns_server_folder(services, name)]
     if found:
-        return [name for name in services if any(_are_peers(services, name, store) for store in found)]
+        return [name for name in services if any(are_peers(services, name, store) for store in found)]
     # The store is then of an unknown kind, or has a name of its own.
     return [name for name in services if _has_own_data(services, name) or _has_peers(services, name)]
 
@@ -116,10 +116,10 @@ def _has_word(name: str, pattern: re.Pattern[str]) -> bool:
 
 
 def _has_peers(services: Model, name: str) -> bool:
-    return any(_are_peers(services, name, other) for other in services if other != name)
+    return any(are_peers(services, name, other) for other in services if other != name)
 
 
-def _are_peers(services: Model, one: str, other: str) -> bool:
+def are_peers(services: Model, one: str, other: str) -> bool:
     """Return whether two services have one image, and names that differ at most in their numbers."""
     if re.sub(r"\d+", "", one) != re.sub(r"\d+", "", other):
         return False

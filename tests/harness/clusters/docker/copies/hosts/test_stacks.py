@@ -77,6 +77,7 @@ def test_a_project_from_another_file_in_its_folder_does_not_make_it_a_compose_fi
     engine.api.containers.return_value = [{"Id": "1", "Names": ["/shop-db-1"], "State": "exited", "Labels": labels}]
     engine.api.networks.return_value, engine.api.volumes.return_value = [], {"Volumes": []}
     assert survey_original(engine, make_model({"db": DB}), SOURCE).is_started_from_files == is_run_by_compose
+    assert not survey_original(engine, make_model({"db": DB}), CopySource((*SOURCE.files, "/shop/stack.yml"))).is_started_from_files
 
 
 def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
@@ -93,6 +94,7 @@ def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
         ({"restart": "on-failure:3"}, {"condition": "on-failure", "max_attempts": 7}),  # 12.7 s, for 15 s
         ({"restart": "always", "deploy": {"restart_policy": {"condition": "none"}}}, {"condition": "none"}),
         ({"deploy": {"restart_policy": {"delay": "5s", "max_attempts": 3}}}, {"condition": "any"}),
+        ({"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": -1}}}, {"condition": "on-failure"}),
         ({"deploy": {"mode": "replicated-job"}}, {"condition": "on-failure"}),
     ],
 )
@@ -123,9 +125,14 @@ def test_replicas_get_their_own_volumes_templates_and_swarms_names():
         ({"db": constrain("node.hostname == h1", replicas=2)}, 0, 1),
         ({"db": constrain("node.labels.db == true", replicas=2)}, 0, 2),
         ({"db": constrain(replicas=2)}, 1, 1),
-        ({"a": constrain("node.labels.db == true"), "b": constrain("node.labels.db == true")}, 0, 2),
-        ({"a": DB, "b": DB}, 0, 2),
-        ({"a": DB, "b": DB}, 1, 1),
+        ({"db1": constrain("node.labels.db == true"), "db2": constrain("node.labels.db == true")}, 0, 2),
+        ({"db": constrain("node.labels.db == true"), "backup": constrain("node.labels.db == true")}, 0, 1),
+        ({"db1": constrain(mode="global"), "db2": constrain(mode="global")}, 0, 3),
+        ({"db": constrain("node.hostname != web", replicas=2)}, 2, 1),
+        ({"db": constrain("node.role == worker", replicas=2)}, 2, 1),
+        ({"a": constrain("node.hostname == h2"), "b": constrain("node.hostname != h1")}, 2, 1),
+        ({"db1": DB, "db2": DB}, 0, 2),
+        ({"db1": DB, "db2": DB}, 1, 1),
         ({"db": constrain(mode="global")}, 0, 3),
         ({"db": constrain(mode="global")}, 2, 2),
     ],
@@ -191,7 +198,7 @@ def test_the_settings_of_an_update():
 
 def test_an_external_secret_is_a_file_on_the_host_of_the_engine(monkeypatch, tmp_path):
     def run_once(_engine, command, *_):
-        script = command[-1].replace("/run/secrets", str(tmp_path))
+        script = command[-1].replace("/run/secrets", str(tmp_path)).replace(made_up_secrets.BY_PATH, str(tmp_path))
         return HelperResult(subprocess.run([*command[:-1], script]).returncode, "", "")
 
     monkeypatch.setattr(made_up_secrets, "run_once", run_once)
