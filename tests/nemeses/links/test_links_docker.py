@@ -133,6 +133,31 @@ async def test_dockers_resolver_is_blocked_until_undone(cluster):
     assert await resolves() == "True"
 
 
+async def test_a_restarted_container_stays_held_and_the_other_queues_are_kept(cluster):
+    plane, links = cluster.plane, [(a, b) for a in ("n1", "n2", "n3") for b in ("n1", "n2", "n3") if a != b]
+
+    async def count_waiting(link):
+        return sum(burst.size for burst in (await plane.list_held())[link])
+
+    address = cluster.address(cluster.nodes[1])
+    with EchoServer(await enter(cluster, "n2"), address):
+        assert (await plane.shape("1", links, hold=1))["in_place"]
+        assert (await udp(await enter(cluster, "n3"), address, 20))["came"] == 0
+        assert (await plane.kill("2", ["n1"]))["in_place"] and (await plane.undo("2"))["in_place"]
+        assert (await udp(await enter(cluster, "n1"), address, 20))["came"] == 0
+        for sender in ("n1", "n3"):
+            assert await count_waiting((sender, "n2")) >= 20 * 204
+            before = await count_waiting(("n2", sender))
+            await plane.release({(sender, "n2"): 10_000})
+            await asyncio.sleep(0.3)
+            assert await count_waiting(("n2", sender)) >= before + 20 * 204  # the echoes
+        evidence = await plane.undo("1")
+        # The nodes greet each other all the time, so a packet may pass, and be reported, before the new interface is found.
+        assert evidence["in_place"] and (evidence["exercised"] or "new interface" in evidence["unverified"]), evidence
+        assert (await udp(await enter(cluster, "n1"), address, 20))["came"] == 20
+    assert await plane.traces() == []
+
+
 async def test_flapping_between_containers(cluster):
     address = cluster.address(cluster.nodes[1])
     with EchoServer(await enter(cluster, "n2"), address):
