@@ -30,7 +30,7 @@ from splitbrain.harness.core.records.conditions import FaultCondition, Progress
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.nemeses.shared.link_quality import affected_pairs
 from splitbrain.nemeses.shared.partition_shapes import one_way
-from splitbrain.nemeses.shared.stepping import Claims, Stepper
+from splitbrain.nemeses.shared.stepping import STABLE_TURNS, Claims, Stepper
 
 MODES = ("step", "almost", "flow")
 MIN_ELECTION_TURNS = 2  # a request and an answer; a shorter election had begun earlier
@@ -50,7 +50,7 @@ class Release(Fault):
             "among", "the links between the selected nodes, or what they receive (in), send (out), or both", ("among", "both", "in", "out")
         ),
         "mode": Option("step", "in turns until a node becomes primary, until just before that, or all as it comes", MODES),
-        "turns": Option(0, "with `step`: the most turns; 0 means no limit", bounds=(0, 1000)),
+        "turns": Option(0, f"with `step`: the most turns; 0: any number, or {STABLE_TURNS} if a receiver stays primary", bounds=(0, 1000)),
         "bursts": Option(0, "the most bursts that each link delivers at a time; 0 means all that wait", bounds=(0, 1000)),
         "gap": Option("0s", "the pause after each delivery", bounds=(0, 60), is_time=True),
         "limit": Option("2s", "the longest that it lasts", bounds=(0.001, 600), is_time=True),

@@ -20,6 +20,7 @@ from splitbrain.harness.core.records.steps import Step
 POLL_S = 0.004  # a burst is complete after 3 ms
 QUIET_S = 0.1  # what comes later is no answer, but the beginning of another exchange
 MAX_ANSWER_S = 0.2  # a candidate does not wait much longer for its votes
+STABLE_TURNS = 50
 Waiting = Mapping[Pair, Sequence[Burst]]
 
 
@@ -60,9 +61,13 @@ class Stepper:
         self.exchange_turns = 0  # the turns since the links were last quiet
 
     async def step(self, claims: Claims, turns: int = 0) -> str:
-        """Give turns until a receiver becomes primary, and return it. Return "" after that many turns (0: any number) or at the limit."""
+        """Give turns until a receiver becomes primary, and return it. Return "" after that many turns or at the limit.
+
+        Without a number of turns, also return "" once a receiver has stayed primary for so many that no election is to be expected.
+        """
         receivers = {destination for _, destination in self._links}
         known, taken = await claims.ask(), 0
+        incumbents = known & receivers
         while True:
             idle_from = self._now()
             waiting = await self._await_bursts() if not turns or taken < turns else {}
@@ -70,7 +75,8 @@ class Stepper:
             claimants = await claims.ask()
             if winners := (claimants - known) & receivers:
                 return min(winners)
-            if not waiting:
+            incumbents &= claimants
+            if not waiting or (incumbents and not turns and taken >= STABLE_TURNS):
                 return ""
             known = claimants  # a primary that steps down may win again
             speaker, _ = max(waiting, key=lambda link: waiting[link][0].age_s)

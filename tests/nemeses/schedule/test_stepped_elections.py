@@ -7,6 +7,7 @@ from functools import cache
 import pytest
 
 from splitbrain.harness.check.timeline.intervals import fault_intervals
+from splitbrain.harness.core.protocols.fault_backend import Burst
 from splitbrain.harness.experiments.held_parts import remove_held_parts
 from splitbrain.harness.experiments.reductions import ShrinkCase
 from splitbrain.harness.experiments.relative_cases import read_source, remove_relative_lines
@@ -14,7 +15,7 @@ from splitbrain.harness.experiments.shrink_run import write_case_schedule
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.report.step_diagram import draw_steps
 from splitbrain.harness.store.plan import Plan
-from splitbrain.nemeses.shared.stepping import MAX_ANSWER_S, Claims
+from splitbrain.nemeses.shared.stepping import MAX_ANSWER_S, STABLE_TURNS, Claims, Stepper
 from testkit import virtual_time
 from testkit.consensus.raft.node import Raft
 from testkit.consensus.simulated.running import run
@@ -103,6 +104,27 @@ def test_almost_learns_that_an_election_has_a_pre_vote(play, monkeypatch):
     monkeypatch.setattr(SimulatedRaft, "core", PreVote)
     candidate = list_releases(play.__wrapped__())["candidate"]["evidence"]
     assert len(candidate["steps"]) == 3 and not candidate["elected"]
+
+
+@pytest.mark.parametrize(("primary", "is_cut_short"), [("n2", True), ("n3", False)])
+def test_steps_end_early_only_if_they_serve_a_primary(primary, is_cut_short):
+    class Chatter:
+        async def list_held(self):
+            return {("n1", "n2"): [Burst(10, 0.0)]}
+
+        async def release(self, bursts):
+            pass
+
+    async def poll():
+        return [primary]
+
+    async def work():
+        stepper = Stepper(Chatter(), [("n1", "n2")], limit_s=1.0)
+        assert await stepper.step(Claims(poll, [])) == ""
+        return len(stepper.steps)
+
+    turns = virtual_time.run(work)
+    assert turns == STABLE_TURNS if is_cut_short else turns > STABLE_TURNS
 
 
 def test_a_slow_poll_is_not_awaited_but_used_when_it_is_answered():
