@@ -1,4 +1,4 @@
-"""The fault backend of a simulated cluster."""
+"""The fault backend of a simulated cluster. It must also load with the commits that bench/elections.py compares."""
 
 from __future__ import annotations
 
@@ -7,20 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.events.faults import Mechanism
-from splitbrain.harness.core.protocols.fault_backend import (
-    HOLD_EFFECT,
-    Burst,
-    ClockChange,
-    Evidence,
-    HealEvidence,
-    NodeEvidence,
-    Pair,
-    UndoEvidence,
-)
+from splitbrain.harness.core.protocols import fault_backend
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, NodeEvidence, Pair, UndoEvidence
 from testkit.consensus.simulation import Simulation
 
 MECHANISM = "simulated"
-EFFECTS = ("links", "shape:delay", HOLD_EFFECT, "process", "pause", "disk:power", "clock")
+EFFECTS = ("links", "shape:delay", "shape:hold", "process", "pause", "disk:power", "clock")
 # About as long as in Docker. Faults that took no time would flatter a schedule.
 VERIFY_S, KILL_S, START_S, REQUEST_S = 0.15, 0.1, 0.3, 0.002
 UNACKNOWLEDGED_S = 0.2  # TCP goes on sending for about this long over a link whose way back is cut
@@ -58,10 +50,11 @@ class SimulatedFaults:
         self._delays[token] = {(source, destination): (delay_ms + draw(-jitter_ms, jitter_ms)) / 1e3 for source, destination in pairs}
         return await self._verify_links(pairs)
 
-    async def list_held(self) -> dict[Pair, list[Burst]]:
+    async def list_held(self) -> dict[Pair, list[fault_backend.Burst]]:
         await asyncio.sleep(REQUEST_S)
         now, links = self._simulation.now, self._simulation.links.items()
-        return {pair: [Burst(burst.size, now - burst.sent_at) for burst in link.bursts] for pair, link in links if link.is_held}
+        held = {pair: link.bursts for pair, link in links if link.is_held}
+        return {pair: [fault_backend.Burst(burst.size, now - burst.sent_at) for burst in bursts] for pair, bursts in held.items()}
 
     async def release(self, bursts: Mapping[Pair, int]) -> None:
         await asyncio.sleep(REQUEST_S)
