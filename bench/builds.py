@@ -47,6 +47,8 @@ class Finished(NamedTuple):
 class Build:
     """One version of Splitbrain: that of a git revision, or the working tree's if the revision is empty."""
 
+    module = "splitbrain"  # the one that its commands run
+
     def __init__(self, revision: str) -> None:
         self.commit = _resolve_revision(revision) if revision else describe_commit()
         self.python = _ensure_copy(self.commit) if revision else Path(sys.executable)
@@ -81,7 +83,7 @@ class Build:
 
     def _start(self, arguments: tuple[str, ...], output: int, errors: int) -> subprocess.Popen[bytes]:
         """Start a command in its own process group: Ctrl-C and `stop` together would be two signals, which end a run without healing."""
-        command = [str(self.python), "-P", "-m", "splitbrain", *arguments]
+        command = [str(self.python), "-P", "-m", self.module, *arguments]
         with self._lock:
             if self._is_stopped:
                 raise Stopped

@@ -7,6 +7,7 @@ import sys
 import assessment_page
 import bugs_page
 import correctness_page
+import elections_page
 import power_pages
 import real_pages
 import speed_page
@@ -24,6 +25,7 @@ GENERATORS = (
     real_pages.format_real_bugs,
     real_pages.format_real_controls,
     power_pages.format_power,
+    elections_page.format_elections,
     power_pages.format_controls,
     bugs_page.format_track,
     bugs_page.format_published,
