@@ -18,14 +18,13 @@ MAX_OPS_IN_MESSAGE = 14  # maximum number of operations in a sentence; the witne
 MAX_VALUES_IN_CHAIN = 6
 
 
-def _describe_repeat(value: Any, operations: Sequence[Operation]) -> str:
-    """Return a sentence if the value lists one write several times, as a register that is stored as a list may. Otherwise return ""."""
+def _describe_repeat(value: Any) -> str:
+    """Return a sentence if the value has an element several times, as a register that is stored as a list may. Otherwise return ""."""
     elements = thaw(value)
     if not isinstance(elements, list):
         return ""
-    written = [op.written for op in operations if op.f == WRITE]
-    repeated = next((each for each in elements if elements.count(each) > 1 and written.count(each) == 1), None)
-    return "" if repeated is None else f" The write of {show(repeated)} was sent once, and applied twice or more."
+    repeated = next((each for each in elements if elements.count(each) > 1), None)
+    return "" if repeated is None else f" If the key is a list of appends, that of {show(repeated)} was applied twice or more."
 
 
 def explain_conflict(conflict: Conflict, operations: Sequence[Operation]) -> tuple[str, str | None]:
@@ -33,7 +32,7 @@ def explain_conflict(conflict: Conflict, operations: Sequence[Operation]) -> tup
     ops = conflict.ops
     if conflict.rule == "unwritten":
         never = f"{show(ops[0].a)} was never written (or only by a write that certainly failed)"
-        return f"{ops[0].text()}, but {never}{_format_evidence(ops, 1)}.{_describe_repeat(ops[0].a, operations)}", "unwritten-value"
+        return f"{ops[0].text()}, but {never}{_format_evidence(ops, 1)}.{_describe_repeat(ops[0].a)}", "unwritten-value"
     if conflict.rule == "early-read":
         return f"{ops[1].text()} before the write of that value was even invoked: {ops[0].text()}.", "future-read"
     if conflict.rule == "two-cas":
