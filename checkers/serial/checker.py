@@ -15,7 +15,6 @@ from typing import Any, ClassVar
 from splitbrain.checkers import signatures
 from splitbrain.checkers.models import implied, load_model_table, model_named, prohibited, strongest, weakest
 from splitbrain.checkers.options import validate_options
-from splitbrain.checkers.rw_register.large import facts_if_serial
 from splitbrain.checkers.serial.certificate import respects_time_order
 from splitbrain.checkers.serial.decide import DEFAULT_BUDGET, MODELS, Decision, decide_model
 from splitbrain.checkers.serial.explanation import explain_finding, explain_refutation, sort_weakest_first
@@ -23,7 +22,6 @@ from splitbrain.checkers.serial.problem import Finding
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.session_models import SEQUENTIAL, SESSION_SERIALIZABLE
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
-from splitbrain.checkers.transactions.verdicts import STRICT_SERIALIZABLE
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.settings.options import Option
@@ -67,9 +65,6 @@ class Serial(InitialValueOption):
         expected = self.consistency or model_named(context.expected or default)
         searched = SESSION_SERIALIZABLE if expected == SEQUENTIAL else expected
         first = 0 if history.header.get("first_txn") else None
-        is_plain = not history.by_sessions and first is None and self.initial is None and searched in MODELS
-        if is_plain and (facts := facts_if_serial(history)) is not None:  # a serial order in real time satisfies every model
-            return Verdict(True, holds=[STRICT_SERIALIZABLE], facts=facts | {"conflicts": 0, "choices": 0})
         with pause_collection():
             txns = self.replace_initial(read_register_txns(history))
             verdict = check_serial(txns, searched, by_sessions=history.by_sessions, first=first, budget=self.budget)

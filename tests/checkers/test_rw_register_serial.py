@@ -13,7 +13,6 @@ from splitbrain.checkers.rw_register.compiled import load_compiled_loops, proble
 from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.large import facts_if_serial
 from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, OrderProblem, build_order_problem, find_serial_order, is_valid_order
-from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.compiled.policy import Policy, apply_policy
@@ -50,20 +49,6 @@ def test_order_is_found_only_if_the_oracle_has_one(seed):
     assert (
         outcomes[True] > 40 and outcomes[False] < 0.25 * outcomes[True]
     )  # nothing read, or unknown writers that report reads: left to the search
-
-
-@pytest.mark.parametrize("model", ["snapshot-isolation", "strict-serializable"])
-def test_the_complete_search_gives_the_same_verdict_from_columns(model):
-    shortcuts = 0
-    for seed in range(200):
-        history = random_history(random.Random(seed))
-        large = with_columns(history)
-        plain, quick = (Serial(model).check(each, CheckContext()) for each in (history, large))
-        assert (quick.valid, quick.counts) == (plain.valid, plain.counts), seed
-        if facts_if_serial(large) is not None:
-            shortcuts += 1
-            assert Serial().check(history, CheckContext()).holds == quick.holds, seed
-    assert shortcuts > 20
 
 
 def test_value_written_twice_is_declined():
