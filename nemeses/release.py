@@ -53,7 +53,7 @@ class Release(Fault):
         "turns": Option(0, f"with `step`: the most turns; 0: any number, or {STABLE_TURNS} if a receiver stays primary", bounds=(0, 1000)),
         "bursts": Option(0, "the most bursts that each link delivers at a time; 0 means all that wait", bounds=(0, 1000)),
         "gap": Option("0s", "the pause after each delivery", bounds=(0, 60), is_time=True),
-        "limit": Option("2s", "the longest that it lasts", bounds=(0.001, 600), is_time=True),
+        "limit": Option("2s", "the longest that it lasts", bounds=(0, 86_400), is_time=True),
     }
     instant: ClassVar[bool] = True
 
@@ -91,6 +91,7 @@ class Release(Fault):
         evidence = {"mechanism": "the queues of the hold", "in_place": True, "exercised": True, "steps": msgspec.to_builtins(stepper.steps)}
         if params["mode"] != "flow":
             evidence |= {"elected": elected, "chosen": [elected or stepper.steps[0].src]}
+            evidence["replay"] = {"limit": stepper.measure_elapsed_s()}  # a replay's next line begins at its time, and not after this one
         return Outcome("injected", evidence=evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

@@ -46,7 +46,7 @@ FEATURES = (
     "steps",
     "no-steps",
 )
-STEPPING_FAULTS = ("hold", "release", "kill")
+STEPPING_FAULTS = ("hold", "release", "kill", "partition")  # a hold cuts the primary off, so a system must promise to survive the last
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 

@@ -84,6 +84,10 @@ class Stepper:
             taken += 1
             self.exchange_turns = 1 if was_quiet else self.exchange_turns + 1
 
+    def measure_elapsed_s(self) -> float:
+        """Return for how long it has released links."""
+        return round(self._now() - self._began, 3)
+
     async def flow(self) -> None:
         """Deliver everything until the limit. Each link gets one step, with its totals."""
         totals: dict[Pair, Step] = {}
@@ -106,7 +110,7 @@ class Stepper:
         return {}
 
     async def _deliver(self, chosen: Waiting) -> list[Step]:
-        after_s = round(self._now() - self._began, 3)
+        after_s = self.measure_elapsed_s()
         try:
             await self._queues.release({link: len(bursts) for link, bursts in chosen.items()})
         except Unsupported:  # likewise

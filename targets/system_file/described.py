@@ -254,7 +254,8 @@ def _list_own_ports(file: SystemFile, container: Container) -> dict[str, int]:
 
 
 def _list_covered_effects(name: str) -> set[str]:
-    """Return a fault's effect. What need not survive a kill or a power cut need not survive the faults that include one, either."""
+    """Return a fault's effect. What need not survive a kill, a power cut or a partition need not survive a fault that includes one."""
     faults = load_faults()
     included = {"kill": Consequence.ENDS_PROCESS, "power": Consequence.DROPS_UNSYNCED}.get(name)
-    return {faults[name].effect, *(fault.effect for fault in faults.values() if included in fault.consequences)}
+    held = [faults["hold"].effect] if name == "partition" else []
+    return {faults[name].effect, *held, *(fault.effect for fault in faults.values() if included in fault.consequences)}

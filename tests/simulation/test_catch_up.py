@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.events.faults import EpisodeBegan
+from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded
 from splitbrain.harness.run.recovery import catch_up_watcher
 from splitbrain.harness.store.events import read_events
 from testkit.consensus.raft.node import Raft
@@ -81,3 +81,13 @@ def test_in_sync_counts_only_if_it_has_held_under_load(tmp_path, monkeypatch, la
     assert played.results.valid is not False, played.printed
     assert ("without any fault (n" in played.printed) is is_reported
     assert (len(list_beginnings(played)) > 1) is not is_reported
+
+
+@pytest.mark.costly
+def test_a_lasting_fault_does_not_hold_up_a_line_that_awaits_the_followers(tmp_path):
+    file = tmp_path / "faults.toml"
+    file.write_text('[[line]]\nat = "0s"\nfault = "delay"\ntarget = "all"\ndelay = "2ms"\n[[episode]]\nschedule = "catch-up-and-lead"\n')
+    options = "--rate 30 --healthy 1 --time-limit 25 -o T=0.7"
+    played = run(tmp_path / "store", "raft", "none", "--schedule", str(file), *options.split())
+    assert played.results.valid is True
+    assert "catch-up-and-lead" in read_events(played.folder / "events.jsonl").last(EpisodesEnded).played

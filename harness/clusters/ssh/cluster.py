@@ -74,6 +74,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
     name: ClassVar[str] = "ssh"
     keeps: ClassVar[bool] = False
     links: LinkController | None = None
+    lacks: Mapping[str, str] = {"shape:hold": "it queues frames on a bridge that all nodes share, and hosts have none"}
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id

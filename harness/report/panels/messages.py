@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import inf
 
-from splitbrain.harness.check.timeline.intervals import fault_intervals
-from splitbrain.harness.history.read import read_history
+from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.report.message_diagram import draw_first_diagram
 from splitbrain.harness.report.panel import Panel, RunData
 from splitbrain.harness.report.step_diagram import draw_steps
@@ -21,5 +20,5 @@ def panel(run: RunData) -> Iterable[Panel]:
         yield Panel("Messages of the first anomaly", full=lines)
     if (results.coverage.get("faults") or {}).get("release", {}).get("in_place"):
         until_s = results.example.between_s[1] if results.example is not None else inf
-        if lines := draw_steps(fault_intervals(read_history(run.folder / "history.jsonl")), results.names, until_s):
+        if lines := draw_steps(read_recorded_case(run.folder).timeline.faults, results.names, until_s):
             yield Panel("Held messages, step by step", full=lines)

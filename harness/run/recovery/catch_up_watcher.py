@@ -75,7 +75,7 @@ class CatchUpWatcher:
     async def _announce(self, notify: Callable[[str], None]) -> None:
         while True:
             await asyncio.sleep(POLL_S)
-            if self._behind:
+            if self._behind and not self._active.faults:  # during a fault, nobody looks whether it has caught up
                 notify(BEHIND)
 
     def _list_nodes(self) -> list[str]:

@@ -55,6 +55,11 @@ def test_the_episode_takes_the_place_of_two_others():
     assert (stepped - plain, plain - stepped) == ({"stepped-elections"}, REPLACED)
 
 
+@pytest.mark.parametrize("obstacle", [{"excluded": ["partition"]}, {"unpromised": {"links": "it has no quorum"}}])
+def test_a_system_that_gets_no_partition_gets_no_hold(obstacle):
+    assert "stepped-elections" not in default(**obstacle).episodes
+
+
 @pytest.mark.parametrize(
     "obstacle",
     [

@@ -15,6 +15,7 @@ UNSUPPORTED_EFFECTS = {
     "disk:full": _NO_OWN_DISK,
     "disk:slow": "it needs to write to the node's control groups, which the agent pod does not mount",
     "disk:damage": "damage to a persistent volume cannot be undone, and other pods may use the volume",
+    "shape:hold": "it queues frames on a bridge that all nodes share, and pods have none",
     "host-restart": "it plays Docker's restart policies, and pods have none",
     "process-crash": "it plays Docker's restart policies; in a pod, use kill",
     "clock:real": "it would set the clock of the Kubernetes node, which all its pods share; remove real = true",

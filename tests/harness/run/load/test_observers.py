@@ -49,6 +49,7 @@ def test_a_lifted_fault_is_known_everywhere_before_the_phase_changes():
         "parts.restart.note_lifted",
         "inputs.application.recovery.note_fault",
         "parts.system.rejoins.begin",
+        "parts.system.catch_up.note_lifted",
         "parts.sampler.request",
         "parts.phases.follow_heal",
         "record.observe",
