@@ -15,7 +15,7 @@ SHOWN_AFTER_S = 3.0  # by then a row has attached and its load runs, or the cont
 
 
 class Headroom:
-    """`row_busy` and `start_busy` are the shares of the CPU that the first row and the first copy's start took.
+    """`row_busy` and `start_busy` are the shares of the CPU that the first rows and the first copy's start took.
 
     If the former is 0, everything has room. A row that restarts the project counts as a start.
     """

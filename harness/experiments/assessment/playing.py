@@ -172,9 +172,9 @@ class Assessment:
         return True
 
     def _play_until_room(self, player: Player, logbook: Logbook) -> Room:
-        """Play rows alone, until one shows that the machine has room for several. Return that room, or that for one if it never will."""
+        """Play rows alone, until they show that the machine has room for several. Return that room, or that for one if it never will."""
+        meter = RoomMeter(self._stage.baseline)
         while logbook.list_waiting():
-            meter = RoomMeter(self._stage.baseline)
             _play_next_row(player, logbook)
             if len(logbook.list_waiting()) < 2 or logbook.failed_run is not None:
                 break

@@ -61,14 +61,14 @@ def measure_baseline() -> Baseline:
 
 
 class RoomMeter:
-    """Measures the machine during one row."""
+    """Measures the machine over all rows that are played alone. A single one may be a wait for a failover, which leaves it nearly idle."""
 
     def __init__(self, baseline: Baseline) -> None:
         self._baseline, self._meter = baseline, WorkMeter()
-        self._row_busy = 0.0
+        self._elapsed_s = self._busy_s = self._row_busy = 0.0
 
     def estimate_room(self, located: Plan, jobs: int | None) -> Room:
-        """Return the room once the row has ended. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
+        """Return the room once a row has ended. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
         if located.copy is None or not clock.is_real():
             return Room(1)
         copies = jobs or self._count_fitting_copies()
@@ -78,9 +78,11 @@ class RoomMeter:
 
     def _count_fitting_copies(self) -> int:
         seconds, busy = self._meter.measure()
-        if seconds < MIN_MEASURED_S:
+        self._elapsed_s += seconds
+        self._busy_s += seconds * busy
+        if self._elapsed_s < MIN_MEASURED_S:
             return 1
-        self._row_busy = busy
+        self._row_busy = self._busy_s / self._elapsed_s
         return count_fitting_copies(self._row_busy, self._baseline.free, list_shared_free_memory())
 
 

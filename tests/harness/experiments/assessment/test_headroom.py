@@ -2,6 +2,7 @@
 
 import pytest
 
+from splitbrain.harness.experiments.assessment import room
 from splitbrain.harness.experiments.assessment.headroom import Headroom
 
 
@@ -37,3 +38,11 @@ def test_one_copy_more_is_kept_ready_than_can_be_busy():
 def test_rows_that_wait_out_an_outage_keep_some_room():
     headroom = make_headroom([0.1, 0.1])
     assert headroom.allows(1, 0, playing=3) and not headroom.allows(1, 0, playing=4)
+
+
+def test_one_quiet_row_among_busy_ones_gives_no_room(monkeypatch):
+    monkeypatch.setattr(room, "list_shared_free_memory", list)
+    rows = iter([(20.0, 0.65), (20.0, 0.65), (40.0, 0.4), (200.0, 0.2)])
+    monkeypatch.setattr(room.WorkMeter, "measure", lambda _: next(rows))
+    meter = room.RoomMeter(room.measure_baseline())
+    assert [meter._count_fitting_copies() for _ in range(4)] == [1, 1, 1, room.MAX_COPIES]
