@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import secrets
 import shutil
 import sys
@@ -240,6 +241,14 @@ def run_plan(
         if plan.copy is not None and first_copy is not None:  # the survey has added to its notes
             plan = msgspec.structs.replace(plan, copy=msgspec.structs.replace(plan.copy, notes=first_copy.notes))
         return complete_run(HistoryRun(set_up(plan), quiet, confirmed, decision))
+
+
+def preload_runs() -> None:
+    """Import what the child process of every run needs, so that each of a series of forks inherits it."""
+    from splitbrain.harness.run.progress.early_end import CRASH_WATCH
+
+    for module in ("splitbrain.harness.run.orchestrator", "splitbrain.harness.run.load.driver", CRASH_WATCH.partition(":")[0]):
+        importlib.import_module(module)
 
 
 def give_up_tracing(end: RunEnd) -> str:

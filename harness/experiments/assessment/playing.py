@@ -35,7 +35,7 @@ from splitbrain.harness.experiments.assessment.room import ONE_AT_A_TIME, Room, 
 from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, decide_when_healthy
 from splitbrain.harness.experiments.assessment.wishes import explain_unwanted, list_failures, wants_changed_project
-from splitbrain.harness.experiments.single_run import ERROR_FILE, RunEnd
+from splitbrain.harness.experiments.single_run import ERROR_FILE, RunEnd, preload_runs
 from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.preparation.consent import obtain_consent
@@ -130,6 +130,7 @@ class Assessment:
             logbook.give_up(logbook.note_bug(summarize_error(error), traceback.format_exc()))
 
     def _play_parts(self, logbook: Logbook) -> None:
+        preload_runs()
         logbook.countdown = Countdown(fmean(guess_row_s(decision.system) for decision in self._admitted.values()))
         if self._request.plan.apply and not self._rehearse_change(logbook):
             return
