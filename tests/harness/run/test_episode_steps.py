@@ -13,10 +13,13 @@ SNAPSHOT_AT_S = 8.0
 
 
 class Steady(FailingOver):
-    """n1 stays the primary."""
+    """n1 stays the primary, and all nodes serve."""
 
     async def primaries(self, site):
         return ["n1"]
+
+    async def ready(self, access):
+        return None
 
     def snapshot_logs(self):
         return SnapshotLogs("saved snapshot", "installed snapshot")
