@@ -245,8 +245,8 @@ class Postgres(SqlDatabase):
         primary = max(timelines, key=lambda node: timelines[node])
         if timelines[primary] and (problem := await topology.explain_other_timeline(access, timelines[primary])):
             return problem
-        ((position,),) = await topology.ask(access._replace(node=primary), "select pg_current_wal_lsn()::text")
-        ((behind,),) = await topology.ask(access, REPLAY_LAG_SQL, position)
+        ((position,),) = await topology.read_status(access._replace(node=primary), "select pg_current_wal_lsn()::text")
+        ((behind,),) = await topology.read_status(access, REPLAY_LAG_SQL, position)
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
 
     def full_disk_actions(self) -> FullDiskActions:

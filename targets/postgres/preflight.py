@@ -23,6 +23,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, display_as_subject, display_name, display_names, serving_nodes
 from splitbrain.targets.membership import is_address_of, list_absent_members
 from splitbrain.targets.postgres import repmgr
+from splitbrain.targets.postgres.connection import PostgresConnection
 from splitbrain.targets.postgres.managers import inspect_manager
 from splitbrain.targets.postgres.reach import Inspection
 from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
@@ -201,10 +202,20 @@ async def _find_reach(access: Access, is_primary: bool, reach: Reach) -> None:
             reach.unsafe[cause] = "connect to the server itself, or through a pool in transaction or session mode"
 
 
-async def _ask_if_allowed(access: Access, statement: str) -> Any:
+async def _read_state(connection: PostgresConnection, has_peers: bool) -> ServerState:
+    state = ServerState._make([*(await connection.ask(STATE_SQL))[0], None, False, 0.0])
+    if has_peers:
+        state = state._replace(system=await _ask_if_allowed(connection, SYSTEM_SQL))
+    if not state.follows:
+        return state
+    receives = await _ask_if_allowed(connection, RECEIVES_SQL)
+    return state._replace(receives=receives, retry_s=await _ask_if_allowed(connection, RETRY_SQL) or 0.0)
+
+
+async def _ask_if_allowed(connection: PostgresConnection, statement: str) -> Any:
     """Return a query's only value, or None if the server refuses it."""
     try:
-        return (await ask(access, statement))[0][0]
+        return (await connection.ask(statement))[0][0]
     except Definite as error:
         if str(error).startswith("not sent"):
             raise
@@ -220,12 +231,8 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     node_name = display_name(node)
     access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     try:
-        state = ServerState._make([*(await ask(access, STATE_SQL))[0], None, False, 0.0])
-        if len(serving_nodes(site)) > 1:
-            state = state._replace(system=await _ask_if_allowed(access, SYSTEM_SQL))
-        if not state.follows:
-            return state
-        return state._replace(receives=await _ask_if_allowed(access, RECEIVES_SQL), retry_s=await _ask_if_allowed(access, RETRY_SQL) or 0.0)
+        async with connect(access) as connection:
+            return await _read_state(connection, has_peers=len(serving_nodes(site)) > 1)
     except (Definite, Indefinite, OSError) as error:
         if refusal := explain_tls_error(node_name, error, Access(node, site, options, 0).connection_options):
             raise refusal from error

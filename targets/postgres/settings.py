@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.targets.postgres.topology import ask
+from splitbrain.targets.postgres.topology import connect
 
 PENDING_SQL = "select name, setting from pg_settings where pending_restart"
 MAY_READ_FILES_SQL = "select has_table_privilege('pg_file_settings', 'select') and has_table_privilege('pg_hba_file_rules', 'select')"
@@ -17,7 +17,8 @@ async def read_settings(access: Access) -> dict[str, str]:
     """Return the settings that wait for a restart, and the lines of its files that the server could not apply."""
     if access.node.instance is not None and not access.node.instance.serves:
         return {}
-    rows = list(await ask(access, PENDING_SQL))
-    if (await ask(access, MAY_READ_FILES_SQL))[0][0]:
-        rows += await ask(access, FILE_ERRORS_SQL)
+    async with connect(access) as connection:
+        rows = list(await connection.ask(PENDING_SQL))
+        if (await connection.ask(MAY_READ_FILES_SQL))[0][0]:
+            rows += await connection.ask(FILE_ERRORS_SQL)
     return {str(name): str(value) for name, value in rows}

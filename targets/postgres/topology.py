@@ -60,6 +60,13 @@ def _shares_sessions(site: Site, options: Mapping[str, Any]) -> bool:
     return with_defaults(site, SiteDefaults).is_copy and VIA not in options  # a proxy may lead each new connection to another server
 
 
+async def read_status(access: Access, statement: str, *values: Any) -> list[tuple[Any, ...]]:
+    """Like `ask`, for a query that a run repeats to follow the replication. On a copy, that needs no new login."""
+    if _shares_sessions(access.site, access.options):
+        return await _role_sessions.ask(new_connection(access), lambda connection: connection.ask(statement, *values))
+    return await ask(access, statement, *values)
+
+
 async def _is_in_recovery(connection: PostgresConnection) -> bool:
     return bool((await connection.ask("select pg_is_in_recovery()"))[0][0])
 
@@ -72,7 +79,7 @@ async def is_known_standby(access: Access) -> bool:
 async def explain_other_timeline(access: Access, timeline: int) -> str | None:
     """Return the problem if the standby does not receive this timeline. Its position then means nothing: it may have yet to rewind."""
     try:
-        rows = await ask(access, "select received_tli from pg_stat_wal_receiver")
+        rows = await read_status(access, "select received_tli from pg_stat_wal_receiver")
     except Definite as error:
         if not str(error).startswith("42501"):  # this user may not see it
             raise
@@ -116,7 +123,7 @@ async def explain_deposed(access: Access) -> str | None:
     """Return the problem if the node is still a primary although another one was promoted after it, else None."""
     if access.node.instance is None or not access.node.instance.role:  # nothing promotes a standby
         return None
-    if (await ask(access, "select pg_is_in_recovery()"))[0][0]:
+    if (await read_status(access, "select pg_is_in_recovery()"))[0][0]:
         return None
     timelines = await read_primary_timelines(access.site, access.options)
     own = timelines.get(access.node)

@@ -1,8 +1,8 @@
 """The Docker cluster: containers created from a target's recipe (`created.py`), or existing ones that a run attaches to (`attach.py`).
 
 It gives targets and the fault backend what Docker knows: pids, addresses, bridges and exits. The SDK's calls block, so they run in threads.
-The fault agent runs in a helper container (`helper.py`). Every object that a run creates is labelled with its role; the role "holds" marks
-the placeholder containers of `address_restore.py`.
+The fault agent runs in a helper container (`helper.py`), which all runs on a copy share (`resident.py`). Every object that a run creates is
+labelled with its role; the role "holds" marks the placeholder containers of `address_restore.py`.
 """
 
 from __future__ import annotations
@@ -32,14 +32,15 @@ from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.copies.disks.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.faults.mover import describe_moving
 from splitbrain.harness.clusters.docker.copies.faults.tracing import TracedCopy
+from splitbrain.harness.clusters.docker.copies.resident import Resident, ResidentLink
 from splitbrain.harness.clusters.docker.engine import images
 from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
-from splitbrain.harness.clusters.docker.engine.helper import agent_argv, remove_abandoned
+from splitbrain.harness.clusters.docker.engine.helper import agent_argv, make_agent_command, remove_abandoned
 from splitbrain.harness.clusters.docker.exits import OtherRuns
 from splitbrain.harness.clusters.docker.facts import folders as docker_folders
 from splitbrain.harness.clusters.docker.facts.container_settings import register_container_secrets
-from splitbrain.harness.clusters.docker.facts.facts import inspect_containers, reuse_files
+from splitbrain.harness.clusters.docker.facts.facts import inspect_containers
 from splitbrain.harness.clusters.docker.facts.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
@@ -101,6 +102,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self.lacks = {FAILED_CALL_EFFECT: UNTRACED} if spec.attach.is_borrowed else {}
         self._traced_copy: TracedCopy | None = None
         self._copy_disks: CopyDisks | None = None
+        self._agent_home: Resident | None = None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -116,10 +118,6 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
-        with reuse_files(engine):
-            await self._bring_up(engine)
-
-    async def _bring_up(self, engine: Engine) -> None:
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=self.is_copy)
         if MOVING_ADDRESSES in self.spec.needs:
             self._endpoints.expect_moves()
@@ -162,8 +160,11 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]
-        if self.is_copy:
-            steps.append(self._in_thread(self._follow_log_files))
+        if copy is not None:
+            resident = Resident(engine, copy.id, self._choose_helper_settings())
+            # With a rootless Engine, only a helper's first process can find the namespace that has the bridges.
+            self._agent_home = None if engine.is_rootless else resident
+            steps.append(self._in_thread(self._follow_log_files, resident))
         await finish_all(steps)
         if self.spec.attach:
             await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
@@ -364,13 +365,21 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self._ended = True
             self._pool.shutdown(wait=False)
 
+    def agent_link(self) -> ResidentLink | None:
+        """Return a link to the helper of a copy, or None if the agent gets a container of its own."""
+        return None if self._agent_home is None else ResidentLink(self._agent_home)
+
     def agent_argv(self) -> Sequence[str]:
-        """Return the command that runs the fault agent in a helper container."""
+        """Return the command with which that link starts the fault agent."""
+        if self._agent_home is not None:
+            return make_agent_command(self.run_id)
         keep_running = [node.label for node in self.nodes] if self.spec.attach.is_borrowed else []
-        host_config = self._created.make_agent_config() if self._created is not None else {}
+        return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, self._choose_helper_settings())
+
+    def _choose_helper_settings(self) -> Mapping[str, Any]:
         if self._copy_disks is not None:
-            host_config = docker_volumes.LOOP_DEVICE_ACCESS
-        return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep_running, host_config)
+            return docker_volumes.LOOP_DEVICE_ACCESS
+        return self._created.make_agent_config() if self._created is not None else {}
 
     async def _for_each_node(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
         """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
@@ -478,9 +487,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         with self._connected_engine.translate_errors(f"creating the container of {node.name}"):
             self._created.make_node(node, self._service(node))
 
-    def _follow_log_files(self) -> None:
-        labels = run_labels(self.run_id, self.spec.owner_pid, "once")
-        self._containers.follow_log_files(labels, lambda says: self._emit_threadsafe(Warned(says)))
+    def _follow_log_files(self, resident: Resident) -> None:
+        self._containers.follow_log_files(resident.start_process, lambda says: self._emit_threadsafe(Warned(says)))
 
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("inspecting the images"):

@@ -11,11 +11,8 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import signal
-import socket
 import sys
-import threading
 import time
 from collections.abc import Mapping
 
@@ -26,16 +23,15 @@ if __name__ == "__main__":
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.backends.heartbeat import write_all
 from splitbrain.harness.clusters.docker.engine.engine import ROLE, RUN, Engine, format_api_error, is_owner_alive
-from splitbrain.harness.clusters.docker.engine.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
+from splitbrain.harness.clusters.docker.engine.helper import attach_stdio, create_helper, remove_container, run_once
 from splitbrain.harness.clusters.docker.engine.images import AGENT, RELAY
+from splitbrain.harness.clusters.docker.engine.streams import connect_stdio
 from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
 from splitbrain.harness.clusters.docker.nodes.record import restore_containers
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit
 
-CHUNK = 1 << 16
 EXIT_TIMEOUT_S, LATE_EXIT_S = 10, 5
 
 
@@ -53,8 +49,7 @@ def main(plan_json: str) -> int:
         except BaseException:
             remove_container(engine, container)
             raise
-    threading.Thread(target=_copy_stdin, args=(stream,), daemon=True).start()
-    _copy_output(stream)
+    connect_stdio(stream)
     code = _wait_for_exit(engine, container)
     if plan["keep"] and not is_owner_alive(plan["labels"]):
         _restart_attached(engine, plan["keep"], plan["labels"])
@@ -62,25 +57,6 @@ def main(plan_json: str) -> int:
             time.sleep(LATE_EXIT_S)
             _restart_attached(engine, plan["keep"], plan["labels"])
     return code
-
-
-def _copy_stdin(stream: socket.socket) -> None:
-    try:
-        while data := os.read(0, CHUNK):
-            stream.sendall(data)
-    except OSError:
-        pass  # the container is gone; the other direction handles it
-    with contextlib.suppress(OSError):
-        stream.shutdown(socket.SHUT_WR)
-
-
-def _copy_output(stream: socket.socket) -> None:
-    frames = FrameParser()
-    with contextlib.suppress(OSError):
-        while data := stream.recv(CHUNK):
-            for kind, part in frames.feed(data):
-                with contextlib.suppress(BrokenPipeError):  # the reader is gone, but the agent must still end properly
-                    write_all(kind, part)
 
 
 def _wait_for_exit(engine: Engine, container: str) -> int:

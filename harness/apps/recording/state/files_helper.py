@@ -17,8 +17,9 @@ from splitbrain.harness.apps.recording.state.files_roots import Root, find_sourc
 from splitbrain.harness.apps.recording.state.ownership import Project
 from splitbrain.harness.apps.scenarios.containers import ContainerApplication
 from splitbrain.harness.clusters.docker.engine.engine import run_labels
-from splitbrain.harness.clusters.docker.engine.helper import STDERR, UNCONFINED, FrameParser, attach_stdio, remove_container
+from splitbrain.harness.clusters.docker.engine.helper import UNCONFINED, attach_stdio, remove_container
 from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.engine.streams import STDERR, FrameParser
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit
 

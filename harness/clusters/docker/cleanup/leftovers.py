@@ -19,8 +19,9 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage
 from splitbrain.harness.clusters.docker.cleanup.leftover_data import remove_leftover_data
-from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, remove_private_folder
+from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, list_copies, remove_private_folder
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
+from splitbrain.harness.clusters.docker.copies.resident import list_hosted_runs
 from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.engine.images import AGENT, BASE, helper_tag
@@ -72,6 +73,11 @@ def _find_living(runs: Mapping[str, Sequence[Mapping[str, str]]]) -> set[str]:
     return living | {run for run in runs if any(name.startswith((f"sb-{run}-", f"sb-{run}_")) for name in in_use)}
 
 
+def _list_runs_on_copies(engine: Engine) -> set[str]:
+    """Return those whose agent still runs. It ends by itself within seconds of its harness."""
+    return {run for copy_id in list_copies(engine) for run in list_hosted_runs(engine, copy_id)}
+
+
 def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
     """Remove the leftovers of one run whose process has just died. Return the counts (removed, failed).
 
@@ -95,11 +101,12 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
 
 
 def _wait_for_healing(engine: Engine, run_id: str) -> None:
-    """Wait, up to a limit, until none of the run's healing containers has been running for a moment."""
+    """Wait, up to a limit, until neither the run's agent nor one of its healing containers has been running for a moment."""
     busy_at = time.monotonic()
     deadline = busy_at + scale_limit(HEALING_LIMIT_S)
     while time.monotonic() < min(deadline, busy_at + scale_limit(QUIET_S)):
-        if any(each["Labels"].get(ROLE) in HEALING_ROLES for each in engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})):
+        containers = engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})
+        if any(each["Labels"].get(ROLE) in HEALING_ROLES for each in containers) or run_id in _list_runs_on_copies(engine):
             busy_at = time.monotonic()
         time.sleep(0.1)
 
@@ -107,7 +114,7 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = list_objects_by_run(engine)
-    living = _find_living(runs)
+    living = _find_living(runs) | _list_runs_on_copies(engine)
     if everyone:
         living = living - {only} if only else set()
     in_use = _attached(runs, living)

@@ -19,9 +19,18 @@ def mark_copy(engine: Engine, copy_id: str, file: str) -> Path:
     """Create the marker, and then the folder, which only this user can read. Return the folder."""
     folder = choose_scratch_folder() / f"{FOLDER_PREFIX}{copy_id}"
     labels = run_labels(copy_id, 0, COPY_ROLE) | {FILE_LABEL: os.path.realpath(file), FOLDER_LABEL: str(folder)}
-    engine.api.create_volume(f"sb-{copy_id}-{COPY_ROLE}", labels=labels)
+    engine.api.create_volume(_name_marker(copy_id), labels=labels)
     folder.mkdir(mode=0o700)
     return folder
+
+
+def read_copy_labels(engine: Engine, copy_id: str, role: str) -> dict[str, str]:
+    """Return the labels for an object that another process adds to a copy. It has the copy's owner, since it outlives that process."""
+    return {**engine.api.inspect_volume(_name_marker(copy_id))["Labels"], ROLE: role}
+
+
+def _name_marker(copy_id: str) -> str:
+    return f"sb-{copy_id}-{COPY_ROLE}"
 
 
 def list_copies(engine: Engine) -> dict[str, str]:

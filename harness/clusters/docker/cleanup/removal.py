@@ -10,10 +10,9 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine.anonymous_volumes import remove_claimed_volume
 from splitbrain.harness.clusters.docker.engine.engine import LABEL, RUN, Engine, format_api_error
-from splitbrain.harness.clusters.docker.engine.helper import remove_container
+from splitbrain.harness.clusters.docker.engine.helper import remove_container, stop_helper
 from splitbrain.harness.clusters.docker.network.firewall import is_firewall_record, remove_firewall
 from splitbrain.harness.clusters.docker.nodes import record as docker_record
-from splitbrain.harness.core.util.deadlines import scale_limit
 
 
 def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
@@ -29,7 +28,7 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     for container_id, name in containers.items():
         try:
             if _is_helper(api, container_id):
-                api.stop(container_id, timeout=round(scale_limit(10)))  # its agent heals first
+                stop_helper(engine, container_id)
             removed += remove_container(engine, container_id)
         except APIError as error:
             if error.status_code != 404:

@@ -41,6 +41,7 @@ from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Or
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.project.leaving_out import ALL_SERVICES
 from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.resident import dismiss_resident
 from splitbrain.harness.clusters.docker.copies.settings.settings_files import read_original_folders
 from splitbrain.harness.clusters.docker.copies.settings.settings_writer import seed_named_files
 from splitbrain.harness.clusters.docker.copies.start.evidence import register_copy_secrets, store_logs_on_failure
@@ -121,6 +122,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
                 copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)
         if settings.keep:
             removal.enter_context(_keep_copy(removal.pop_all(), say, _describe_kept(compose, copy)))
+            removal.callback(dismiss_resident, engine, copy.id)
         if settings.store is not None:
             removal.enter_context(store_logs_on_failure(engine, copy, settings.store))
         removal.enter_context(gate_commands(copy))

@@ -13,7 +13,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.clusters.docker.engine.engine import Engine
-from splitbrain.harness.clusters.docker.engine.helper import STDERR, FrameParser, unwrap_socket
+from splitbrain.harness.clusters.docker.engine.helper import unwrap_socket
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, STDERR, FrameParser
 from splitbrain.harness.clusters.install.commands import (
     EXIT_TIMEOUT_S,
     MAX_OUTPUT_BYTES,
@@ -23,7 +24,6 @@ from splitbrain.harness.clusters.install.commands import (
 )
 from splitbrain.harness.core.protocols.cluster import Completed
 
-CHUNK = 1 << 16
 MAX_QUIET_POLLS = 10  # polls without output after the command has exited
 
 

@@ -23,6 +23,7 @@ from docker.utils import version_gte
 from splitbrain.harness.clusters.docker.engine.engine import LABEL, ROLE, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.engine.images import AGENT, helper_tag
 from splitbrain.harness.clusters.docker.engine.rootless import enter_engine_network
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, STDERR, FrameParser
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 CAPABILITIES = (
@@ -39,10 +40,7 @@ CAPABILITIES = (
 )
 CGROUPS = "/sys/fs/cgroup:/host/cgroup:rw"  # by default a container sees only its own groups, read-only
 UNCONFINED = "apparmor=unconfined"  # Docker's profile forbids mounts, and signalling or reading processes outside it
-FRAME_HEADER_SIZE = 8  # length of a frame's header in an attached stream
-STDERR = 2
-EXIT_TIMEOUT_S, RETRY_S = 30.0, 0.1
-CHUNK = 1 << 16
+EXIT_TIMEOUT_S, HEAL_TIMEOUT_S, RETRY_S = 30.0, 10.0, 0.1
 CONFLICT, TIMED_OUT = 409, 124
 EXIT_MARK = "splitbrain-exit-code="
 HELPER_ROLES = ("once", "helper", "forwarder", "holds")
@@ -88,6 +86,11 @@ def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labe
 def attach_stdio(engine: Engine, container: str, stdin: bool = True) -> socket.socket:
     """Return the container's stdin, stdout and stderr as one socket. Attach before starting it to get all output."""
     stream = engine.api.attach_socket(container, params={"stdin": int(stdin), "stdout": 1, "stderr": 1, "stream": 1})
+    return detach_socket(stream)
+
+
+def detach_socket(stream: Any) -> socket.socket:
+    """Return a blocking socket for a stream that the SDK has attached, and close that stream."""
     # The SDK's socket belongs to an HTTP response, which may close it whenever the garbage collector runs. A duplicate is ours alone.
     with unwrap_socket(stream) as raw:
         own = raw.dup()
@@ -106,26 +109,9 @@ def unwrap_socket(stream: Any) -> Iterator[socket.socket]:
         yield raw
 
 
-class FrameParser:
-    """A parser for Docker's multiplexed attach stream. A terminal's stream has no frames."""
-
-    def __init__(self, terminal: bool = False) -> None:
-        self._terminal, self._rest = terminal, b""
-
-    def feed(self, data: bytes) -> list[tuple[int, bytes]]:
-        """Add data and return the frames completed so far as (1 for stdout or 2 for stderr, data)."""
-        if self._terminal:
-            return [(1, data)]
-        self._rest += data
-        frames = []
-        while len(self._rest) >= FRAME_HEADER_SIZE:
-            # A frame's header has the stream's number in byte 0, and the length of the data in bytes 4 to 7.
-            size = int.from_bytes(self._rest[4:FRAME_HEADER_SIZE], "big")
-            if len(self._rest) < FRAME_HEADER_SIZE + size:
-                break
-            frames.append((self._rest[0], self._rest[FRAME_HEADER_SIZE : FRAME_HEADER_SIZE + size]))
-            self._rest = self._rest[FRAME_HEADER_SIZE + size :]
-        return frames
+def make_agent_command(run_id: str, program: str = AGENT, subcommand: str = "of") -> list[str]:
+    """Return the command that runs the agent in a helper."""
+    return ["python3", "-I", "-u", program, subcommand, run_id]
 
 
 def agent_argv(
@@ -143,7 +129,7 @@ def agent_argv(
     """
     plan: dict[str, Any] = {
         "name": f"sb-{run_id}-helper-{secrets.token_hex(2)}",
-        "command": ["python3", "-I", "-u", program, subcommand, run_id],
+        "command": make_agent_command(run_id, program, subcommand),
         "image": helper_tag(),
         "labels": dict(labels),
         "keep": list(keep_running),
@@ -179,6 +165,11 @@ def run_once(
     if not exit_mark or not code.isdecimal() or int(code) == TIMED_OUT:
         return HelperResult(TIMED_OUT, "", f"it timed out after {limit_s:g} s")
     return HelperResult(int(code), out, message)
+
+
+def stop_helper(engine: Engine, container: str) -> None:
+    """Stop a helper, whose agent heals first. Docker's exceptions propagate."""
+    engine.api.stop(container, timeout=round(scale_limit(HEAL_TIMEOUT_S)))
 
 
 def remove_container(engine: Engine, container: str, volumes: bool = True) -> bool:

@@ -1,18 +1,15 @@
 """Inspects containers from the outside: Docker's metadata, their processes and their listening ports.
 
-Systems are detected from these facts without changing anything: no command runs in a container, and no port is probed. Processes come from
-the Engine's `top`. Full arguments and listening ports come from /proc if the Engine is on this machine; otherwise the ports come from the
-forwarder or another helper container, which are in the host's pid namespace.
+Systems are detected from these facts without changing anything: no command runs in a container, and no port is probed. Processes and
+listening ports come from /proc if the Engine is on this machine. Otherwise the processes come from the Engine's `top`, and the ports from
+the forwarder or another helper container, which are in the host's pid namespace.
 """
 
 from __future__ import annotations
 
-import contextlib
-import io
 import json
 import os
-import tarfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,10 +22,12 @@ from splitbrain.harness.clusters.attached.facts import (
 )
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import find_called_ports, parse_listening_ports, trace_calls
+from splitbrain.harness.clusters.docker.engine.container_files import read_small_file
 from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.engine.health_checks import get_health_command
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.engine.images import LAUNCHER, helper_tag
+from splitbrain.harness.clusters.docker.engine.local_processes import list_local_pids
 from splitbrain.harness.clusters.docker.facts.health_watchers import find_health_watchers
 from splitbrain.harness.clusters.docker.facts.storage import add_storage, find_uninspected_sharers, probe_files
 from splitbrain.harness.clusters.docker.network.address_restore import read_addresses
@@ -39,8 +38,6 @@ from splitbrain.harness.core.records.restarts import read_restart_policy
 TABLES = ("tcp", "tcp6")
 READ_TABLES_SCRIPT = """import glob, json, sys
 print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glob.glob(f'/proc/{p}/net/{t}')] for p in sys.argv[1:]}))"""
-
-_read_files: dict[int, dict[tuple[str, str, int], str | None]] = {}  # by the id of each client that is in `reuse_files`
 
 
 def inspect_containers(engine: Engine, nodes: Sequence[Node], with_data: bool = False) -> dict[str, Container]:
@@ -99,39 +96,6 @@ def list_processes(engine: Engine, inspection: Mapping[str, Any]) -> list[str]:
     return [" ".join(argv) for argv in _processes(engine, inspection).values()]
 
 
-@contextlib.contextmanager
-def reuse_files(engine: Engine) -> Iterator[None]:
-    """Let this client read each small file only once during the block. That is the slowest part of inspecting a container."""
-    _read_files[id(engine)] = {}
-    try:
-        yield
-    finally:
-        del _read_files[id(engine)]
-
-
-def read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
-    """Return the text of a file in a container, or None if it is missing, too large or not text. Links are followed."""
-    known, key = _read_files.get(id(engine), {}), (container, path, max_bytes)
-    if known.get(key) is None:  # an entry script may write a missing one at any time
-        known[key] = _fetch_small_file(engine, container, path, max_bytes)
-    return known[key]
-
-
-def _fetch_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
-    try:
-        stream, stat = engine.api.get_archive(container, path)
-        if stat.get("linkTarget"):  # the Engine has resolved all links, within the container
-            b"".join(stream)  # it locks the container until the archive is read
-            stream, stat = engine.api.get_archive(container, stat["linkTarget"])
-        if stat["size"] > max_bytes:
-            return None
-        with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:
-            content = tar.extractfile(tar.next() or "")
-            return content.read().decode() if content else ""
-    except (APIError, tarfile.TarError, KeyError, UnicodeDecodeError):
-        return None
-
-
 def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tuple[str, ...]], ports: Sequence[int]) -> Container:
     config, state = inspected["Config"], inspected["State"]
     networks = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
@@ -171,19 +135,30 @@ def _find_first_process(inspected: Mapping[str, Any], processes: Mapping[int, tu
 def _processes(engine: Engine, inspected: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
     """Return pid (on the Engine's host) -> argv for a container's processes, with the main one first.
 
-    The Engine lists them by pid. Once the pids have wrapped around, the lowest may be a health check that has ended a moment later.
+    They are listed by pid. Once the pids have wrapped around, the lowest may be a health check that has ended a moment later.
     """
     if not inspected["State"]["Running"]:
         return {}
+    main = inspected["State"].get("Pid")
+    if local := list_local_pids(inspected["Id"], main):
+        commands = {pid: line for pid in local if (line := _read_command_line(pid))}  # one that has just ended has none
+    else:
+        commands = _ask_for_commands(engine, inspected["Id"])
+    return {pid: _argv(pid, commands[pid]) for pid in sorted(commands, key=lambda pid: pid != main)}
+
+
+def _ask_for_commands(engine: Engine, container: str) -> dict[int, str]:
     ps_args, title = ("hpid,args", "HPID") if engine.is_podman else ("-eo pid,args", "PID")
     try:
-        listed = engine.api.top(inspected["Id"], ps_args=ps_args)
+        listed = engine.api.top(container, ps_args=ps_args)
     except APIError:  # it has ended, or there is no `ps`
         return {}
     pid_column = listed["Titles"].index(title)
-    commands = {int(row[pid_column]): str(row[1 - pid_column]) for row in listed["Processes"] or ()}
-    main = inspected["State"].get("Pid")
-    return {pid: _argv(pid, commands[pid]) for pid in sorted(commands, key=lambda pid: pid != main)}
+    return {int(row[pid_column]): str(row[1 - pid_column]) for row in listed["Processes"] or ()}
+
+
+def _read_command_line(pid: int) -> str:
+    return _read(f"/proc/{pid}/cmdline").replace("\0", " ").strip()
 
 
 def _argv(pid: int, text: str) -> tuple[str, ...]:
@@ -228,7 +203,7 @@ def _are_local(processes_by_node: Mapping[str, Mapping[int, tuple[str, ...]]]) -
 
 def _is_local_process(pid: int, argv: tuple[str, ...]) -> bool:
     """Return True if the Engine's pid refers to the same process on this machine."""
-    return " ".join(argv).split() == _read(f"/proc/{pid}/cmdline").replace("\0", " ").split()
+    return " ".join(argv).split() == _read_command_line(pid).split()
 
 
 def _read(path: str) -> str:

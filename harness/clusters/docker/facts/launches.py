@@ -12,8 +12,9 @@ from typing import Any
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES
+from splitbrain.harness.clusters.docker.engine.container_files import read_small_file, stat_path
 from splitbrain.harness.clusters.docker.engine.engine import Engine
-from splitbrain.harness.clusters.docker.facts.facts import list_processes, read_small_file
+from splitbrain.harness.clusters.docker.facts.facts import list_processes
 from splitbrain.harness.clusters.docker.facts.storage import list_declared_mounts
 from splitbrain.harness.core.events.projects import Launches, ServiceLaunch
 from splitbrain.harness.core.protocols.containers import parse_start_time
@@ -47,9 +48,7 @@ class _RunningContainer:
         return parse_start_time(self._stat(path)["mtime"]) > parse_start_time(self.inspection["Created"])
 
     def _stat(self, path: str) -> Mapping[str, Any]:
-        stream, stat = self.engine.api.get_archive(self.inspection["Id"], path)
-        b"".join(stream)  # frees the connection
-        return dict(stat)
+        return stat_path(self.engine, self.inspection["Id"], path)
 
 
 def describe_launches(engine: Engine, nodes: Sequence[Node]) -> Launches:

@@ -21,8 +21,9 @@ import requests
 
 from splitbrain.harness.clusters.clients.loopback_ports import LoopbackPorts
 from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
-from splitbrain.harness.clusters.docker.engine.helper import STDERR, FrameParser, attach_stdio, create_helper, remove_container
+from splitbrain.harness.clusters.docker.engine.helper import attach_stdio, create_helper, remove_container
 from splitbrain.harness.clusters.docker.engine.images import FORWARD, ensure_images
+from splitbrain.harness.clusters.docker.engine.streams import STDERR, FrameParser
 from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.engine.engine import LABEL, Engine
+from splitbrain.harness.clusters.docker.engine.local_processes import list_local_pids
 from splitbrain.harness.clusters.docker.network.address_restore import NetworkAddresses, read_addresses
 
 NOT_RUNNING_STATUS = 409  # the Engine's HTTP status for `top` on a container that is not running
@@ -130,6 +131,8 @@ class Inspector:
         """Return the container's pids on the Engine's host, or [] if its processes have exited, which the Engine may not know yet."""
         if not snapshot.running:
             return []
+        if local := list_local_pids(snapshot.container, snapshot.pid):
+            return local
         try:
             # Podman's PID is the one inside the container
             ps_args, title = ("hpid", "HPID") if self._engine.is_podman else ("-eo pid", "PID")

@@ -7,6 +7,7 @@ recreates is still the same node. Kills use Docker's kill command, after which a
 from __future__ import annotations
 
 import contextlib
+import socket
 import threading
 import time
 from collections import Counter
@@ -154,12 +155,12 @@ class NodeContainers:
         with self._engine.translate_errors(f"reading {node.name}'s output"):
             self._logs[node.name].follow(snapshot.container, snapshot.terminal, is_new)
 
-    def follow_log_files(self, labels: Mapping[str, str], warn: Callable[[str], None]) -> None:
-        """Record what the servers log to files from now on. The labels are for a helper container."""
+    def follow_log_files(self, start_process: Callable[[Sequence[str]], socket.socket], warn: Callable[[str], None]) -> None:
+        """Record what the servers log to files from now on. `start_process` runs a command in a helper container."""
         for node in list(self._by_name.values()):
             self.inspect(node)
         self._log_files = LogFiles(self._engine, self.snapshots, lambda name: self._logs[name].writer, warn)
-        self._log_files.open(labels)
+        self._log_files.open(start_process)
 
     def start(self, node: Node) -> None:
         """Rewrite the node's configuration files and start it, unless it is running. Raise SetupError if it does not start."""

@@ -16,8 +16,9 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 
 from splitbrain.harness.clusters.docker.engine.engine import Engine
-from splitbrain.harness.clusters.docker.engine.helper import FrameParser, attach_stdio, remove_container
+from splitbrain.harness.clusters.docker.engine.helper import attach_stdio, remove_container
 from splitbrain.harness.clusters.docker.engine.images import helper_tag
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, FrameParser
 from splitbrain.harness.clusters.docker.network.address_restore import (
     MAX_PLACEHOLDERS,
     NetworkAddresses,
@@ -29,7 +30,6 @@ from splitbrain.harness.core.util import clock
 
 MAX_OVERSHOOTS = 3  # the Engine may free an address a moment after it shows the exit
 KEPT_CALLS = 8  # of each sender
-CHUNK = 1 << 16
 # Prints the sender of the packets for the addresses in its arguments, at most twice a second for each.
 WATCH_SCRIPT = """
 import contextlib, select, socket, sys, time

@@ -7,19 +7,18 @@ import inspect
 import json
 import posixpath
 import re
-import secrets
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.engine.container_files import open_files
-from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine
-from splitbrain.harness.clusters.docker.engine.helper import CHUNK, STDERR, FrameParser, attach_stdio, create_helper
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, STDERR, FrameParser
 from splitbrain.harness.clusters.docker.facts.container_settings import Inspection, read_settings
 from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
 from splitbrain.harness.clusters.docker.nodes.logs import probe
@@ -76,7 +75,7 @@ class _NodeFiles:
 
 
 class LogFiles:
-    """Follows the log files of all nodes through one helper container. `snapshots` is kept up to date by the caller."""
+    """Follows the log files of all nodes through one process in a helper container. `snapshots` is kept up to date by the caller."""
 
     def __init__(
         self, engine: Engine, snapshots: Mapping[str, ContainerSnapshot], writer: Callable[[str], LogWriter], warn: Callable[[str], None]
@@ -88,14 +87,11 @@ class LogFiles:
         self._thread = threading.Thread(target=self._run, name="docker-log-files", daemon=True)
         self._socket: socket.socket | None = None
 
-    def open(self, labels: Mapping[str, str]) -> None:
+    def open(self, start_process: Callable[[Sequence[str]], socket.socket]) -> None:
         """Note where the files end now, since earlier runs may have used the copy, and follow them from there."""
         try:
-            command = ["python3", "-I", "-c", inspect.getsource(probe)]
-            helper = create_helper(self._engine, f"sb-{labels[RUN]}-logs-{secrets.token_hex(2)}", command, labels)
-            self._socket = attach_stdio(self._engine, helper)
+            self._socket = start_process(["python3", "-I", "-S", "-c", inspect.getsource(probe)])
             self._socket.settimeout(scale_limit(ANSWER_TIMEOUT_S))
-            self._engine.api.start(helper)
             self._poll()
             self._since = time.time() + self._engine.clock_ahead_s
         except DOCKER_ERRORS as error:

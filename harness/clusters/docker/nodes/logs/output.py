@@ -16,7 +16,8 @@ from datetime import datetime
 from typing import Any
 
 from splitbrain.harness.clusters.docker.engine.engine import Engine
-from splitbrain.harness.clusters.docker.engine.helper import CHUNK, FrameParser, attach_stdio
+from splitbrain.harness.clusters.docker.engine.helper import attach_stdio
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, FrameParser
 from splitbrain.harness.clusters.docker.nodes.logs.writer import LogWriter
 from splitbrain.harness.clusters.docker.nodes.watch import DOCKER_ERRORS
 

@@ -12,7 +12,7 @@ from splitbrain.harness.apps.recording.state import programs
 from splitbrain.harness.apps.recording.state.files_helper import Channel
 from splitbrain.harness.apps.recording.state.programs import Exit, run_in_container
 from splitbrain.harness.clusters.docker.engine.exec_command import CHUNK
-from splitbrain.harness.clusters.docker.engine.helper import FrameParser
+from splitbrain.harness.clusters.docker.engine.streams import FrameParser
 
 OUT, ERR = 1, 2
 

@@ -19,7 +19,7 @@ from splitbrain.harness.apps.recording.state.files import FilesRecovery, FilesSt
 from splitbrain.harness.apps.recording.state.files_helper import Channel, build_command
 from splitbrain.harness.apps.recording.state.files_roots import NOT_DATA, Root
 from splitbrain.harness.apps.recording.state.restorable import RestoreError
-from splitbrain.harness.clusters.docker.engine.helper import FrameParser
+from splitbrain.harness.clusters.docker.engine.streams import FrameParser
 from splitbrain.harness.core.errors import SetupError
 from testkit.url_servers import wait_until
 

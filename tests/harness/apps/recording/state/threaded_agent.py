@@ -7,7 +7,7 @@ import threading
 from types import SimpleNamespace
 
 from splitbrain.harness.apps.recording.state.files_helper import Channel
-from splitbrain.harness.clusters.docker.engine.helper import FrameParser
+from splitbrain.harness.clusters.docker.engine.streams import FrameParser
 
 SILENCE_S = 10
 

@@ -1,0 +1,96 @@
+"""The helper container that stays with a copy, so that each run on it starts processes there, and no containers of its own.
+
+Such a process is like the first one of a helper: its stdin closes when the harness dies, its mounts end with it, and it gets SIGTERM when
+the container is stopped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import socket
+import sys
+import threading
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from docker.errors import APIError, NotFound
+
+from splitbrain.harness.clusters.backends.agent_link import AgentLink
+from splitbrain.harness.clusters.docker.cleanup.marker import read_copy_labels
+from splitbrain.harness.clusters.docker.copies import resident_program
+from splitbrain.harness.clusters.docker.engine import streams
+from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.helper import (
+    CONFLICT,
+    create_helper,
+    detach_socket,
+    make_agent_command,
+    remove_container,
+    stop_helper,
+)
+from splitbrain.harness.clusters.docker.facts.facts import list_processes
+
+WRAPPER = ("sh", "-c", f'exec flock --no-fork {resident_program.LOCK_PREFIX}$$ unshare --mount "$@"', "sh")
+
+
+class Resident:
+    """The helper of one copy, as one run uses it. `host` has the container's additional settings. Docker's exceptions propagate."""
+
+    def __init__(self, engine: Engine, copy_id: str, host: Mapping[str, Any]) -> None:
+        self._engine, self._copy_id, self._host = engine, copy_id, host
+        self._name = _name_resident(copy_id)
+        self._lock = threading.Lock()
+
+    def start_process(self, command: Sequence[str]) -> socket.socket:
+        """Return the stream of a new process. The container is created if it is missing or has ended."""
+        api = self._engine.api
+        with self._lock:
+            try:
+                process = api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
+            except APIError as error:
+                if not isinstance(error, NotFound) and error.status_code != CONFLICT:
+                    raise
+                self._replace_container()
+                process = api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
+        return detach_socket(api.exec_start(process["Id"], socket=True))
+
+    def _replace_container(self) -> None:
+        remove_container(self._engine, self._name)
+        command = ["python3", "-I", "-S", "-c", inspect.getsource(resident_program)]
+        labels = read_copy_labels(self._engine, self._copy_id, "helper")
+        self._engine.api.start(create_helper(self._engine, self._name, command, labels, host=self._host))
+
+
+class ResidentLink(AgentLink):
+    """The connection to a fault agent in the helper of a copy."""
+
+    def __init__(self, resident: Resident) -> None:
+        super().__init__()
+        self._resident = resident
+
+    async def start(self, argv: Sequence[str], keep: Sequence[int] = ()) -> None:
+        """Start this command in the helper. Docker's exceptions are kinds of OSError."""
+        with await asyncio.to_thread(self._resident.start_process, argv) as stream:
+            await super().start([sys.executable, "-P", "-m", streams.__name__, str(stream.fileno())], [stream.fileno()])
+
+
+def dismiss_resident(engine: Engine, copy_id: str) -> None:
+    """End the helper of a copy that is kept. If that fails, it is removed with the copy."""
+    with contextlib.suppress(OSError):
+        stop_helper(engine, _name_resident(copy_id))
+
+
+def list_hosted_runs(engine: Engine, copy_id: str) -> set[str]:
+    """Return the runs whose agent is in the helper of this copy. They may have no object of their own on the Engine."""
+    try:
+        inspection = engine.api.inspect_container(_name_resident(copy_id))
+    except NotFound:
+        return set()
+    commands = [line.split() for line in list_processes(engine, inspection)]
+    return {words[-1] for words in commands if words == make_agent_command(words[-1])}
+
+
+def _name_resident(copy_id: str) -> str:
+    return f"sb-{copy_id}-helper"
