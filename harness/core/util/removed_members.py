@@ -15,8 +15,7 @@ def reject_removed_members(extension: object, hints: Mapping[str, str]) -> None:
     """
     cls = extension if isinstance(extension, type) else type(extension)
     built_in = [base for base in cls.__mro__ if base.__module__.startswith("splitbrain.")]
-    inherited = {name for base in built_in for name in (*vars(base), *inspect.get_annotations(base))}
     for name, hint in hints.items():
-        if hasattr(extension, name) and name not in inherited:
+        if hasattr(extension, name) and not any(name in vars(base) or name in inspect.get_annotations(base) for base in built_in):
             message = f"{cls.__name__} defines `{name}`, which Splitbrain no longer reads"
             raise UsageError(message, way_out=f"{hint}; if it serves another purpose, rename it")

@@ -11,8 +11,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from splitbrain.harness.check.row_verdict import Try, judge_row
-from splitbrain.harness.core.decisions.overload import measure_overload_s
+from splitbrain.harness.core.decisions.overload import is_wait_spoiled, measure_overload_s
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.events.run import Stalled, Started
 from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -57,7 +59,20 @@ def _was_overloaded(run: Path, row: AssessedRow, since_wall_ns: int) -> bool:
     if row.valid is True:  # its figures are complete once the system has recovered
         end_ns = events.phase_starts.get("settle", math.inf)
     stalls_ns = [stall.time - stall.since for stall in events.select(Stalled) if start_ns < stall.time and stall.since < end_ns]
-    return bool(measure_overload_s(events, start_ns, end_ns)) or max(stalls_ns, default=0) >= MAX_STALL_NS
+    if max(stalls_ns, default=0) >= MAX_STALL_NS:
+        return True
+    if row.valid is False and (wait := _find_failed_wait(events)) is not None:
+        return bool(measure_overload_s(events, start_ns, wait[0])) or is_wait_spoiled(events, *wait)
+    return bool(measure_overload_s(events, start_ns, end_ns))
+
+
+def _find_failed_wait(events: Events) -> tuple[int, int] | None:
+    """Return the start and the end of the wait for recovery, if that is where the run gave up on all nodes that it has given up on."""
+    began, ended = map(events.phase_starts.get, ("recover", "settle"))
+    given_up = [event.time for event in events.select(NotRecovered)]
+    if began is None or ended is None or not given_up or not all(began <= time <= ended for time in given_up):
+        return None
+    return began, ended
 
 
 def _list_failing(row: AssessedRow) -> list[str]:

@@ -1,7 +1,8 @@
 """Decides whether the CPU has room for a further row or start, from the load that it has now.
 
-Rows and starts have short peaks, and otherwise wait. So each reserves a share of the CPU only until its own load has shown. If their peaks
-meet all the same, `disturbance.py` has the row played again.
+Much of what a row costs comes before and after its failure, in bursts that are too short to be an overload. So it needs only a part of its
+mean load to be free. The start of a copy fills the CPU for seconds, so it needs all of its own. If the machine is overloaded all the same,
+`disturbance.py` has the row played again.
 """
 
 from __future__ import annotations
@@ -10,14 +11,15 @@ from collections import deque
 
 MAX_BUSY = 0.95  # of the CPU; only more than that can be an overload
 RECENT_S = 2.0
-LEAST_ROW_SHARE = 0.5  # of its usual load, which a row keeps: it is nearly idle in an outage, but that can end at any moment
-SHOWN_AFTER_S = 3.0  # by then a row has attached and its load runs, or the containers of a copy are starting
+STEADY_ROW_SHARE = 0.7  # of its mean load: what is not a burst
+LEAST_ROW_SHARE = 0.3  # of its mean load, which a row keeps: it is nearly idle in an outage, but that can end at any moment
+SHOWN_AFTER_S = 3.0  # by then a row has attached and its load runs
 
 
 class Headroom:
     """`row_busy` and `start_busy` are the shares of the CPU that the first rows and the first copy's start took.
 
-    If the former is 0, everything has room. A row that restarts the project counts as a start.
+    If the former is 0, everything has room.
     """
 
     def __init__(self, row_busy: float, start_busy: float) -> None:
@@ -30,13 +32,13 @@ class Headroom:
         while self._sum_recent_s() - self._recent[0][0] >= RECENT_S:
             self._recent.popleft()
 
-    def allows(self, starts: int, rows: int, playing: int = 0) -> bool:
-        """Return whether so many fit beside the recent load, which is that of so many rows that are `playing`."""
+    def allows(self, starts: int, rows: int, playing: int = 0, starting: int = 0) -> bool:
+        """Return whether so many fit beside the recent load, which is that of the rows that are `playing` and the copies `starting`."""
         if not self._row_busy:
             return True
         recent_busy = sum(seconds * busy for seconds, busy in self._recent) / self._sum_recent_s() if self._recent else 0.0
-        present_busy = max(recent_busy, playing * LEAST_ROW_SHARE * self._row_busy)
-        return present_busy + starts * self._start_busy + rows * self._row_busy <= MAX_BUSY
+        present_busy = max(recent_busy, playing * LEAST_ROW_SHARE * self._row_busy + starting * self._start_busy)
+        return present_busy + starts * self._start_busy + rows * STEADY_ROW_SHARE * self._row_busy <= MAX_BUSY
 
     def is_copy_due(self, copies: int) -> bool:
         """Return whether one more is worth starting ahead of its rows. It is if the CPU could play a row on each of the present ones."""

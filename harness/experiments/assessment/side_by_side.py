@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import signal
 import time
 from collections.abc import Iterator
@@ -46,6 +47,7 @@ from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.events import read_events
 
 TICK_S = 0.5
+CORES = os.cpu_count() or 1
 BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
 
@@ -59,7 +61,7 @@ class LaneState:
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
     company_ns   the wall clock when that row first had company
-    peak_at      the time.monotonic() at which the peak of its start or row has begun; infinity while that is yet to come
+    peak_at      the time.monotonic() at which the peak of its row has begun; infinity while that is yet to come
     unfit        why its copy suits only the rows that start from a failover
     """
 
@@ -98,6 +100,8 @@ class SideBySide:
         self._interruptions = 0
         self._reduced_ns = 0  # the wall clock when an overload last took a copy away
         self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_busy)
+        # Restarting or removing a copy takes a core for each container. That loads the machine like a start only if it takes them all.
+        self._is_large = brief.stage.count_containers() >= CORES
         self._is_measured, self._measured_at = bool(room.row_busy), time.monotonic()
 
     def play(self) -> None:
@@ -147,11 +151,22 @@ class SideBySide:
 
     def _has_room_for(self, is_start: bool) -> bool:
         """Return whether a further start, or else a further row, fits beside what is going on."""
-        working = [state for state in self._states if state.is_starting or state.row is not None]
-        unseen = [state for state in working if time.monotonic() - state.peak_at < SHOWN_AFTER_S]
-        are_starts = [is_start, *(state.row is None or restarts_project(state.row) for state in unseen)]
-        playing = sum(state.row is not None and state not in unseen for state in working)
-        return not working or self._headroom.allows(are_starts.count(True), are_starts.count(False), playing)
+        starting = sum(state.is_starting or (state.is_leaving and self._is_large) for state in self._states)
+        playing = [(state.row, state.peak_at) for state in self._states if state.row is not None]
+        unseen = [row for row, peak_at in playing if time.monotonic() - peak_at < SHOWN_AFTER_S]
+        are_starts = [is_start, *map(self._is_like_start, unseen)]
+        if not playing and not starting:
+            return True
+        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(playing) - len(unseen), starting)
+
+    def _is_like_start(self, row: Part) -> bool:
+        return self._is_large and restarts_project(row)
+
+    def _has_room_for_copy(self) -> bool:
+        """Only a row can be disturbed. Without one, starts may fill the CPU, which takes one more than it has cores."""
+        if self._is_playing():
+            return self._has_room_for(is_start=True)
+        return sum(state.is_starting for state in self._states) <= CORES
 
     def _steer(self) -> None:
         """Start another lane if there is room, and give each its next order."""
@@ -160,8 +175,7 @@ class SideBySide:
                 state.lane.interrupt(self._interruptions)
             return
         self._measure_load()
-        # Only a row can be disturbed. Beside other starts, a start needs just enough room to get on.
-        if self._is_lane_wanted() and self._has_room_for(is_start=self._is_playing()):
+        while self._is_lane_wanted() and self._has_room_for_copy():
             self._start_lane(is_borrowed=False)
         for state in self._list_staying():
             if state.is_idle:
@@ -203,14 +217,14 @@ class SideBySide:
         row = choose_row_of_lane(rows, state.last_row, may_lack_room)
         state.row = state.last_row = row
         state.folder, state.company_ns = "", None
-        state.peak_at = math.inf if restarts_project(row) else time.monotonic()
+        state.peak_at = math.inf if self._is_like_start(row) else time.monotonic()
         self._taken.add((row.service, row.failure))
         self._logbook.begin_row(row)
         state.lane.send(Attempt.begin(row, self._logbook.warned))
 
     def _list_fitting(self, rows: list[Part]) -> list[Part]:
         """Return those that have room now. A sequel does not overtake the row before it."""
-        unfitting = [row for row in rows if not self._has_room_for(restarts_project(row))]
+        unfitting = [row for row in rows if not self._has_room_for(self._is_like_start(row))]
         sequels = [row for row in rows if any(is_sequel(row, other) for other in unfitting)]
         if sequels and not self._is_playing():  # the pair may take longest, and would find no room again until the end
             return []

@@ -55,6 +55,10 @@ class Stage:
         """The request's plan, with the present copy."""
         return self._facts.located
 
+    def count_containers(self) -> int:
+        """Return how many are running."""
+        return len(self._facts.project.containers)
+
     def list_untested(self) -> list[UntestedService]:
         """Return the project's data services that get no rows, as far as a survey shows which containers do."""
         systems = [service.system for service in self.services.values() if service.system is not None]

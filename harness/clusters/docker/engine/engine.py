@@ -68,6 +68,7 @@ class Engine:
                 self._tunnel = EngineTunnel(self.endpoint)
             socket = f"unix://{self._tunnel.path}" if self._tunnel is not None else self.endpoint.url
             self.api: Any = docker.DockerClient(base_url=socket, timeout=timeout_s, max_pool_size=MAX_CONNECTIONS).api
+            self.api.trust_env = False  # no proxy applies to a Unix socket, and looking for one is a third of each call's time
             if self._tunnel is not None:
                 self.api.get_adapter("http+docker://localhost").close()
                 self.api.mount("http+docker://", SinglePoolAdapter(f"http+{socket}", timeout_s, max_pool_size=MAX_CONNECTIONS))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 
 from splitbrain.harness.clusters.docker.network.inspector import ContainerSnapshot
 
@@ -26,5 +25,6 @@ def count_arrivals(snapshots: Sequence[ContainerSnapshot]) -> int | None:
 
 
 def _read_column(process: int | str, column: int) -> dict[str, int]:
-    rows = (line.partition(":") for line in Path(f"/proc/{process}/net/dev").read_text().splitlines()[2:])
-    return {interface.strip(): int(counters.split()[column]) for interface, _, counters in rows}
+    with open(f"/proc/{process}/net/dev", "rb", buffering=0) as file:  # a run reads these hundreds of times a second
+        rows = [line.partition(b":") for line in file.read().splitlines()[2:]]
+    return {interface.strip().decode(): int(counters.split()[column]) for interface, _, counters in rows}
