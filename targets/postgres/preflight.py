@@ -26,6 +26,7 @@ from splitbrain.targets.postgres import repmgr
 from splitbrain.targets.postgres.connection import PostgresConnection
 from splitbrain.targets.postgres.managers import inspect_manager
 from splitbrain.targets.postgres.reach import Inspection
+from splitbrain.targets.postgres.shared_login import share_logins
 from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
 from splitbrain.targets.postgres.topology import ask, connect
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
@@ -88,6 +89,7 @@ class ServerState(NamedTuple):
     retry_s: float = 0.0
 
 
+@share_logins()
 async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
     nodes = [*serving_nodes(site), *await find_false_witnesses(site, options)]

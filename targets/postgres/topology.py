@@ -16,9 +16,10 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.entry_point import VIA
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node, Site
-from splitbrain.targets.database import filter_servers, opening
+from splitbrain.targets.database import filter_servers
 from splitbrain.targets.postgres.connection import PORT, PostgresConnection
 from splitbrain.targets.postgres.role_sessions import RoleSessions
+from splitbrain.targets.postgres.shared_login import borrow
 from splitbrain.targets.postgres.start import choose_password
 
 ROLE_TIMEOUT_S = 1.0  # short, because paused or partitioned nodes do not answer
@@ -37,11 +38,11 @@ def new_connection(access: Access) -> PostgresConnection:
 
 def connect(access: Access) -> AbstractAsyncContextManager[PostgresConnection]:
     """Return a context manager with an open connection to the node."""
-    return opening(new_connection(access))
+    return borrow(new_connection(access))
 
 
 async def ask(access: Access, statement: str, *values: Any) -> list[tuple[Any, ...]]:
-    """Execute one statement on a new connection, and return its rows."""
+    """Execute one statement on a new connection, or on that of a survey, and return its rows."""
     async with connect(access) as connection:
         return await connection.ask(statement, *values)
 
