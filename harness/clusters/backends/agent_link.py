@@ -122,6 +122,9 @@ class AgentLink:
     async def _read(self) -> None:
         assert self._process is not None and self._process.stdout is not None
         while line := await self._process.stdout.readline():
+            if not line.startswith(b"{"):  # Docker reports there that it could not start the command
+                self.stderr_lines.append(line.decode(errors="replace").strip())
+                continue
             reply = msgspec.json.decode(line)
             self._last_answer_at = time.monotonic()
             future = self._waiting.get(reply["id"])

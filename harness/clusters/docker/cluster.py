@@ -32,7 +32,7 @@ from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.copies.disks.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.faults.mover import describe_moving
 from splitbrain.harness.clusters.docker.copies.faults.tracing import TracedCopy
-from splitbrain.harness.clusters.docker.copies.resident import Resident, ResidentLink
+from splitbrain.harness.clusters.docker.copies.resident import Resident, ResidentLink, dismiss_resident, list_hosted_runs
 from splitbrain.harness.clusters.docker.engine import images
 from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
@@ -426,7 +426,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         return await asyncio.wrap_future(future)
 
     def _emit(self, event: Event) -> None:
-        """Forward an event of the fault backend. Replace a lost agent at once, because its watchdog died with its container."""
+        """Forward an event of the backend. Replace a lost agent at once, because its watchdog may have died with its container."""
         self.spec.emit(event)
         if isinstance(event, AgentLost) and not self._ending:
             task = asyncio.ensure_future(self._replace_agent())
@@ -535,6 +535,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             if resource is not None:
                 resource.close()
         with self._connected_engine.translate_errors("removing the run's containers"):
+            if (copy := self.spec.attach.copy) and self.run_id in list_hosted_runs(self._connected_engine, copy.id):
+                dismiss_resident(self._connected_engine, copy.id)  # the agent is late, and must not meet the next run
             if keep and not self.spec.attach:
                 list_command = f"docker ps --filter label={RUN}={self.run_id}"
                 heal_command = f"splitbrain heal {self.spec.run_id}"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import os
 import signal
 import time
 from collections.abc import Iterator
@@ -20,6 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
+from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
 from splitbrain.harness.core.events.recovery import Rejoining
 from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
@@ -47,7 +47,6 @@ from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.events import read_events
 
 TICK_S = 0.5
-CORES = os.cpu_count() or 1
 BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
 
@@ -100,8 +99,9 @@ class SideBySide:
         self._interruptions = 0
         self._reduced_ns = 0  # the wall clock when an overload last took a copy away
         self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_busy)
+        self._cores = min(count_cores(), read_cpu_quota())
         # Restarting or removing a copy takes a core for each container. That loads the machine like a start only if it takes them all.
-        self._is_large = brief.stage.count_containers() >= CORES
+        self._is_large = brief.stage.count_containers() >= self._cores
         self._is_measured, self._measured_at = bool(room.row_busy), time.monotonic()
 
     def play(self) -> None:
@@ -166,7 +166,7 @@ class SideBySide:
         """Only a row can be disturbed. Without one, starts may fill the CPU, which takes one more than it has cores."""
         if self._is_playing():
             return self._has_room_for(is_start=True)
-        return sum(state.is_starting for state in self._states) <= CORES
+        return sum(state.is_starting for state in self._states) <= self._cores
 
     def _steer(self) -> None:
         """Start another lane if there is room, and give each its next order."""

@@ -172,10 +172,10 @@ def test_mixed_commit_makes_every_second_client_asynchronous(commit, hurrying):
 
 
 async def test_refused_login_on_two_servers_suggests_two_systems(monkeypatch):
-    async def refuses(access, statement):
+    def refuses(access):
         raise Definite('not sent: connection failed: FATAL: password authentication failed for user "ann"')
 
-    monkeypatch.setattr(preflight, "ask", refuses)
+    monkeypatch.setattr(preflight, "connect", refuses)
     with pytest.raises(UsageError, match="rejects the login") as refused:
         await preflight.inspect_postgres(SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)]), {})
     assert "select one with --service" in refused.value.way_out

@@ -12,18 +12,18 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage
 from splitbrain.harness.clusters.docker.cleanup.leftover_data import remove_leftover_data
-from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, list_copies, remove_private_folder
+from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, remove_private_folder
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
-from splitbrain.harness.clusters.docker.copies.resident import list_hosted_runs
+from splitbrain.harness.clusters.docker.copies.resident import dismiss_resident, list_hosted_runs
 from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
-from splitbrain.harness.clusters.docker.engine.helper import run_once
+from splitbrain.harness.clusters.docker.engine.helper import RESIDENT_ROLE, run_once
 from splitbrain.harness.clusters.docker.engine.images import AGENT, BASE, helper_tag
 from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
 from splitbrain.harness.clusters.docker.network.inspector import Inspector
@@ -62,27 +62,32 @@ def list_live_runs() -> list[str]:
     """Describe the runs on this Engine that `heal` skips. Raise SetupError if no Engine answers."""
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for runs in progress"):
         runs = list_objects_by_run(engine)
-        names = {run: ", ".join(sorted(_attached(runs, {run}))) for run in sorted(_find_living(runs))}
+        living = _find_living(runs, _locate_agents(engine, runs))
+        names = {run: ", ".join(sorted(_attached(runs, {run}))) for run in sorted(living)}
         return [f"run {run} at {engine.endpoint}" + (f" (attached to {each})" if each else "") for run, each in names.items()]
 
 
-def _find_living(runs: Mapping[str, Sequence[Mapping[str, str]]]) -> set[str]:
-    """Return the runs whose owner is alive. A kept cluster also counts as alive while a live run is attached to it."""
+def _find_living(runs: Mapping[str, Sequence[Mapping[str, str]]], agents: Mapping[str, str]) -> set[str]:
+    """Return the runs whose owner is alive, and those with one of the `agents` on a live copy.
+
+    A kept cluster also counts as alive while a live run is attached to it.
+    """
     living = {run for run, objects in runs.items() if any(is_owner_alive(labels) for labels in objects)}
+    living |= {run for run, copy_id in agents.items() if copy_id in living}
     in_use = _attached(runs, living)
     return living | {run for run in runs if any(name.startswith((f"sb-{run}-", f"sb-{run}_")) for name in in_use)}
 
 
-def _list_runs_on_copies(engine: Engine) -> set[str]:
-    """Return those whose agent still runs. It ends by itself within seconds of its harness."""
-    return {run for copy_id in list_copies(engine) for run in list_hosted_runs(engine, copy_id)}
+def _locate_agents(engine: Engine, runs: Mapping[str, Sequence[Mapping[str, str]]]) -> dict[str, str]:
+    """Return each run whose agent is in the helper of a copy -> that copy."""
+    copies = [run for run, objects in runs.items() if any(labels.get(ROLE) == RESIDENT_ROLE for labels in objects)]
+    return {run: copy_id for copy_id in copies for run in list_hosted_runs(engine, copy_id)}
 
 
 def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
     """Remove the leftovers of one run whose process has just died. Return the counts (removed, failed).
 
-    The run's agent and pipe process are healing on their own at this moment. Wait for them first, because their containers make the run
-    look alive.
+    The run's agent and pipe process are healing on their own at this moment. Wait for them first, because they make the run look alive.
     """
     removed, failed, messages = 0, 0, list[str]()
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for leftovers"):
@@ -101,31 +106,38 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
 
 
 def _wait_for_healing(engine: Engine, run_id: str) -> None:
-    """Wait, up to a limit, until neither the run's agent nor one of its healing containers has been running for a moment."""
+    """Wait until nothing of the run has been healing for a moment. After a limit, its agent in the helper of a copy is stopped."""
     busy_at = time.monotonic()
     deadline = busy_at + scale_limit(HEALING_LIMIT_S)
+    copies: list[str] = []
     while time.monotonic() < min(deadline, busy_at + scale_limit(QUIET_S)):
-        containers = engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})
-        if any(each["Labels"].get(ROLE) in HEALING_ROLES for each in containers) or run_id in _list_runs_on_copies(engine):
+        runs = _group_by_run(each["Labels"] for each in engine.api.containers(filters={"label": [f"{LABEL}=1"]}))
+        copies = [copy_id for run, copy_id in _locate_agents(engine, runs).items() if run_id in (run, copy_id)]
+        if copies or any(labels.get(ROLE) in HEALING_ROLES for labels in runs.get(run_id, ())):
             busy_at = time.monotonic()
         time.sleep(0.1)
+    for copy_id in copies:
+        dismiss_resident(engine, copy_id)
 
 
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = list_objects_by_run(engine)
-    living = _find_living(runs) | _list_runs_on_copies(engine)
+    agents = _locate_agents(engine, runs)
+    living = _find_living(runs, agents)
     if everyone:
         living = living - {only} if only else set()
     in_use = _attached(runs, living)
     removed = failed = 0
     copies = {run for run, objects in runs.items() if any(labels.get(ROLE) == COPY_ROLE for labels in objects)}
     # A copy goes after the run on it, whose agent may still hold its disks or restart its containers.
-    for run in sorted((set(runs) | runs_with_tables) - living, key=lambda run: (run in copies, run)):
+    for run in sorted({*runs, *runs_with_tables, *agents} - living, key=lambda run: (run in copies, run)):
         if only and run != only:
             continue
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
+        if run in agents:
+            dismiss_resident(engine, agents[run])
         remove_private_folder(runs.get(run, ()))
         removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
         # Only a run with attached containers, a table or a record can have left effects outside its own objects.
@@ -164,6 +176,10 @@ def list_objects_by_run(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=label_filter)]
     objects += [each["Labels"] for each in api.networks(filters=label_filter)]
     objects += [each["Labels"] for each in api.volumes(filters=label_filter)["Volumes"] or ()]
+    return _group_by_run(objects)
+
+
+def _group_by_run(objects: Iterable[Mapping[str, str]]) -> dict[str, list[Mapping[str, str]]]:
     by_run: dict[str, list[Mapping[str, str]]] = {}
     for labels in objects:
         by_run.setdefault(labels.get(RUN, ""), []).append(labels)

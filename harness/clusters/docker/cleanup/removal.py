@@ -10,7 +10,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine.anonymous_volumes import remove_claimed_volume
 from splitbrain.harness.clusters.docker.engine.engine import LABEL, RUN, Engine, format_api_error
-from splitbrain.harness.clusters.docker.engine.helper import remove_container, stop_helper
+from splitbrain.harness.clusters.docker.engine.helper import RESIDENT_ROLE, remove_container, stop_helper
 from splitbrain.harness.clusters.docker.network.firewall import is_firewall_record, remove_firewall
 from splitbrain.harness.clusters.docker.nodes import record as docker_record
 
@@ -79,4 +79,4 @@ def _remove_networks(engine: Engine, run_id: str) -> tuple[int, list[str]]:
 
 def _is_helper(api: Any, container_id: str) -> bool:
     inspection = api.inspect_container(container_id)
-    return bool(inspection["State"]["Running"]) and bool(inspection["Config"]["Labels"].get(f"{LABEL}.role") == "helper")
+    return bool(inspection["State"]["Running"]) and bool(inspection["Config"]["Labels"].get(f"{LABEL}.role") in ("helper", RESIDENT_ROLE))

@@ -23,7 +23,7 @@ from splitbrain.harness.clusters.docker.copies import resident_program
 from splitbrain.harness.clusters.docker.engine import streams
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.helper import (
-    CONFLICT,
+    RESIDENT_ROLE,
     create_helper,
     detach_socket,
     make_agent_command,
@@ -45,21 +45,28 @@ class Resident:
 
     def start_process(self, command: Sequence[str]) -> socket.socket:
         """Return the stream of a new process. The container is created if it is missing or has ended."""
-        api = self._engine.api
         with self._lock:
             try:
-                process = api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
-            except APIError as error:
-                if not isinstance(error, NotFound) and error.status_code != CONFLICT:
+                return self._execute(command)
+            except APIError:  # Engines answer differently for a container that does not run
+                if self._is_running():
                     raise
-                self._replace_container()
-                process = api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
-        return detach_socket(api.exec_start(process["Id"], socket=True))
+            self._replace_container()
+            return self._execute(command)
+
+    def _execute(self, command: Sequence[str]) -> socket.socket:
+        process = self._engine.api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
+        return detach_socket(self._engine.api.exec_start(process["Id"], socket=True))
+
+    def _is_running(self) -> bool:
+        with contextlib.suppress(NotFound):
+            return bool(self._engine.api.inspect_container(self._name)["State"]["Running"])
+        return False
 
     def _replace_container(self) -> None:
         remove_container(self._engine, self._name)
         command = ["python3", "-I", "-S", "-c", inspect.getsource(resident_program)]
-        labels = read_copy_labels(self._engine, self._copy_id, "helper")
+        labels = read_copy_labels(self._engine, self._copy_id, RESIDENT_ROLE)
         self._engine.api.start(create_helper(self._engine, self._name, command, labels, host=self._host))
 
 
@@ -77,7 +84,7 @@ class ResidentLink(AgentLink):
 
 
 def dismiss_resident(engine: Engine, copy_id: str) -> None:
-    """End the helper of a copy that is kept. If that fails, it is removed with the copy."""
+    """End the helper of a copy, whose agents heal first. The next run starts another. If this fails, it is removed with the copy."""
     with contextlib.suppress(OSError):
         stop_helper(engine, _name_resident(copy_id))
 

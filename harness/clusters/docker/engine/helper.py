@@ -43,7 +43,8 @@ UNCONFINED = "apparmor=unconfined"  # Docker's profile forbids mounts, and signa
 EXIT_TIMEOUT_S, HEAL_TIMEOUT_S, RETRY_S = 30.0, 10.0, 0.1
 CONFLICT, TIMED_OUT = 409, 124
 EXIT_MARK = "splitbrain-exit-code="
-HELPER_ROLES = ("once", "helper", "forwarder", "holds")
+RESIDENT_ROLE = "resident"  # of the helper that stays with a copy
+HELPER_ROLES = ("once", "helper", RESIDENT_ROLE, "forwarder", "holds")
 ENDED_STATES = ("created", "exited", "dead")
 CPU_SHARES = 8192  # eight times a container's default, so that busy nodes do not starve the agent
 

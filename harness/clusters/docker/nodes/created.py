@@ -10,6 +10,7 @@ import hashlib
 import io
 import random
 import tarfile
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -163,7 +164,7 @@ def make_tar(files: Mapping[str, bytes], mode: int = 0o644) -> bytes:
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for path, content in files.items():
             entry = tarfile.TarInfo(path.lstrip("/"))
-            entry.size, entry.mode = len(content), mode
+            entry.size, entry.mode, entry.mtime = len(content), mode, time.time()
             tar.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()
 

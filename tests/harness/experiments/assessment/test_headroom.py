@@ -13,7 +13,7 @@ def make_headroom(loads, start_busy=0.5):
     return headroom
 
 
-@pytest.mark.parametrize(("loads", "rows"), [([], 3), ([0.3, 0.3], 2), ([1.0] * 20 + [0.1, 0.1], 3), ([0.0] * 20 + [0.8, 0.8], 0)])
+@pytest.mark.parametrize(("loads", "rows"), [([], 5), ([0.3, 0.3], 3), ([1.0] * 20 + [0.1, 0.1], 4), ([0.0] * 20 + [0.8, 0.8], 0)])
 def test_only_the_recent_load_limits_the_rows(loads, rows):
     headroom = make_headroom(loads)
     assert headroom.allows(0, rows) and not headroom.allows(0, rows + 1)
@@ -37,7 +37,12 @@ def test_one_copy_more_is_kept_ready_than_can_be_busy():
 
 def test_rows_that_wait_out_an_outage_keep_some_room():
     headroom = make_headroom([0.1, 0.1])
-    assert headroom.allows(1, 0, playing=3) and not headroom.allows(1, 0, playing=4)
+    assert headroom.allows(1, 0, playing=5) and not headroom.allows(1, 0, playing=7)
+
+
+def test_a_start_keeps_its_room_through_a_quiet_moment():
+    headroom = make_headroom([0.1, 0.1])
+    assert headroom.allows(0, 2, starting=1) and not headroom.allows(0, 3, starting=1)
 
 
 def test_one_quiet_row_among_busy_ones_gives_no_room(monkeypatch):

@@ -454,6 +454,7 @@ def test_an_idle_copy_may_have_overloaded_a_row_that_restarts_little(lanes, monk
 @pytest.mark.parametrize(("is_playing", "fitting"), [(True, ["clock-step"]), (False, [])])
 def test_a_new_address_waits_while_the_power_cut_has_no_room(monkeypatch, is_playing, fitting):
     period = object.__new__(side_by_side.SideBySide)
+    period._is_large = True
     monkeypatch.setattr(period, "_is_playing", lambda: is_playing)
     monkeypatch.setattr(period, "_has_room_for", lambda is_start: not is_start)
     rows = [Part("db", failure, "") for failure in ("new-address", "clock-step", "power-cut")]

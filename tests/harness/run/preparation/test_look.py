@@ -1,18 +1,15 @@
 """Tests detecting the systems in a project from recorded container facts. No Engine and no cluster."""
 
-import io
-import tarfile
 from types import SimpleNamespace
 
 import msgspec
 import pytest
-from docker.errors import APIError
 
 from splitbrain.harness.cli.commands import look_command
 from splitbrain.harness.cli.diagnostics.draft import write_draft
 from splitbrain.harness.clusters.attached.facts import _read_file_variables
 from splitbrain.harness.clusters.attached.sockets import find_called_ports, parse_listening_ports
-from splitbrain.harness.clusters.docker.facts.facts import read_small_file
+from splitbrain.harness.clusters.docker.engine.container_files import read_small_file
 from splitbrain.harness.clusters.survey.detection import (
     adopt_instance_options,
     describe_undetected,
@@ -39,6 +36,7 @@ from splitbrain.harness.run.preparation.survey import (
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import check_fit, list_supported_workloads, make_target, supports_workload
 from splitbrain.targets.redis import Redis
+from tests.harness.clusters.docker.made_up_files import FileEngine
 
 SECRET = "s3cret of the stall"
 SENTINEL = """printf '%s\\n' 'port 26379' "sentinel auth-pass stall \\"$REDIS_PASSWORD\\"" > /data/sentinel.conf
@@ -247,16 +245,6 @@ def test_only_an_open_connection_from_the_caller_makes_a_port_called():
 def test_secret_is_read_from_its_file_variable():
     files = {"/run/secrets/db": b"s3cret \n", "/etc/ssl/all.pem": b"x" * 5000}
 
-    def get_archive(container, path):
-        if path not in files:
-            raise APIError("no such file")
-        buffer = io.BytesIO()
-        with tarfile.open(fileobj=buffer, mode="w") as tar:
-            entry = tarfile.TarInfo("file")
-            entry.size = len(files[path])
-            tar.addfile(entry, io.BytesIO(files[path]))
-        return [buffer.getvalue()], {"size": len(files[path])}
-
     env = {
         "DB_PASSWORD_FILE": "/run/secrets/db",
         "SSL_CERT_FILE": "/etc/ssl/all.pem",
@@ -264,7 +252,7 @@ def test_secret_is_read_from_its_file_variable():
         "A_FILE": "/run/secrets/db",
         "A": "1",
     }
-    engine = SimpleNamespace(api=SimpleNamespace(get_archive=get_archive))
+    engine = FileEngine(files)
     assert _read_file_variables(lambda path, limit: read_small_file(engine, "id", path, limit), env) == {"DB_PASSWORD": "s3cret"}
 
 

@@ -63,7 +63,7 @@ def write_files(engine: Engine, container: str, texts: Texts, mode: int = 0o600,
             member = tarfile.TarInfo()
             member.mode = mode
         content, archive = text.encode(errors="surrogateescape"), BytesIO()
-        member.name, member.size, member.mtime, member.pax_headers = path.lstrip("/"), len(content), int(time.time()), {}
+        member.name, member.size, member.mtime, member.pax_headers = path.lstrip("/"), len(content), time.time(), {}
         with tarfile.open(fileobj=archive, mode="w") as written:
             written.addfile(member, BytesIO(content))
         engine.api.put_archive(container, "/", archive.getvalue())
