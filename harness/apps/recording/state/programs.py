@@ -14,9 +14,9 @@ from typing import NamedTuple, Protocol
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error
-from splitbrain.harness.clusters.docker.engine.exec_command import CHUNK, wait_for_exit_code
+from splitbrain.harness.clusters.docker.engine.exec_command import wait_for_exit_code
 from splitbrain.harness.clusters.docker.engine.helper import unwrap_socket
-from splitbrain.harness.clusters.docker.engine.streams import STDERR, FrameParser
+from splitbrain.harness.clusters.docker.engine.streams import CHUNK, STDERR, FrameParser
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 NOT_FOUND_CODES = (126, 127)

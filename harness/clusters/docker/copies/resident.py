@@ -12,6 +12,7 @@ import inspect
 import socket
 import sys
 import threading
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -32,6 +33,7 @@ from splitbrain.harness.clusters.docker.engine.helper import (
 )
 from splitbrain.harness.clusters.docker.facts.facts import list_processes
 
+POLL_INTERVAL_S = 1.0
 WRAPPER = ("sh", "-c", f'exec flock --no-fork {resident_program.LOCK_PREFIX}$$ unshare --mount "$@"', "sh")
 
 
@@ -55,8 +57,19 @@ class Resident:
             return self._execute(command)
 
     def _execute(self, command: Sequence[str]) -> socket.socket:
-        process = self._engine.api.exec_create(self._name, [*WRAPPER, *command], stdin=True)
-        return detach_socket(self._engine.api.exec_start(process["Id"], socket=True))
+        process = self._engine.api.exec_create(self._name, [*WRAPPER, *command], stdin=True)["Id"]
+        stream = detach_socket(self._engine.api.exec_start(process, socket=True))
+        threading.Thread(target=self._end_with_container, args=(process, stream.dup()), name="docker-exec", daemon=True).start()
+        return stream
+
+    def _end_with_container(self, process: str, stream: socket.socket) -> None:
+        """If the container is killed, the Engine forgets its processes, but leaves their streams open."""
+        with stream, contextlib.suppress(OSError):
+            try:
+                while (state := self._engine.api.exec_inspect(process))["Running"] or state["ExitCode"] is None:
+                    time.sleep(POLL_INTERVAL_S)
+            except NotFound:
+                stream.shutdown(socket.SHUT_RDWR)
 
     def _is_running(self) -> bool:
         with contextlib.suppress(NotFound):

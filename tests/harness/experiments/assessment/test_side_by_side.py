@@ -296,6 +296,19 @@ def test_what_the_run_of_a_dead_lane_has_seen_stands(lanes, monkeypatch, end_lan
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize(("since_s", "until_s", "runs"), [(20, 24, 1), (20, 32, 2), (8, 12, 2)], ids=["short", "long", "in the failure"])
+def test_a_failed_wait_for_recovery_is_repeated_only_if_an_overload_can_explain_it(lanes, since_s, until_s, runs):
+    wait = [
+        {"time": 10 * SECOND, "event": "phase", "phase": "recover"},
+        OVERLOAD | {"since": since_s * SECOND, "time": until_s * SECOND},
+        {"time": 40 * SECOND, "event": "not-recovered", "node": "n1", "waited_s": 30, "says": "n1 did not recover"},
+        SETTLE | {"time": 41 * SECOND},
+    ]
+    lanes.first_try, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": wait}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (int(runs == 1), runs)
+
+
+@pytest.mark.costly
 def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
     lanes.events = {"primary-kill": [SETTLE, OVERLOAD]}
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 1)

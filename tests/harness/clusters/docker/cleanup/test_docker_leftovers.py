@@ -96,7 +96,7 @@ def test_the_pipe_of_a_killed_run_does_not_make_it_look_alive_and_survives_a_hea
     living, restarted = [], []
 
     def run_once(engine, command, labels):
-        living.extend(docker_leftovers._find_living({"dddddd": [dead, labels]}))
+        living.extend(docker_leftovers._find_living({"dddddd": [dead, labels]}, {}))
         raise NotFound("a heal has removed the container")
 
     monkeypatch.setattr(pipe, "run_once", run_once)
