@@ -1,7 +1,7 @@
 """The Docker cluster: containers created from a target's recipe (`created.py`), or existing ones that a run attaches to (`attach.py`).
 
 It gives targets and the fault backend what Docker knows: pids, addresses, bridges and exits. The SDK's calls block, so they run in threads.
-The fault agent runs in a helper container (`helper.py`), which all runs on a copy share (`resident.py`). Every object that a run creates is
+The fault agent runs in a helper container (`helper.py`), which all runs on a copy share (`resident/`). Every object that a run creates is
 labelled with its role; the role "holds" marks the placeholder containers of `address_restore.py`.
 """
 
@@ -28,15 +28,15 @@ from splitbrain.harness.clusters.docker.attached.proxy_backends import find_back
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.cleanup import damage as docker_damage
 from splitbrain.harness.clusters.docker.cleanup.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.cleanup.marker import read_copy_labels
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.copies.disks.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.faults.mover import describe_moving
 from splitbrain.harness.clusters.docker.copies.faults.tracing import TracedCopy
-from splitbrain.harness.clusters.docker.copies.resident import Resident, ResidentLink, dismiss_resident, list_hosted_runs
 from splitbrain.harness.clusters.docker.engine import images
 from splitbrain.harness.clusters.docker.engine import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, run_labels
-from splitbrain.harness.clusters.docker.engine.helper import agent_argv, make_agent_command, remove_abandoned
+from splitbrain.harness.clusters.docker.engine.helper import RESIDENT_ROLE, agent_argv, make_agent_command, remove_abandoned
 from splitbrain.harness.clusters.docker.exits import OtherRuns
 from splitbrain.harness.clusters.docker.facts import folders as docker_folders
 from splitbrain.harness.clusters.docker.facts.container_settings import register_container_secrets
@@ -51,6 +51,7 @@ from splitbrain.harness.clusters.docker.nodes.created import CreatedContainers
 from splitbrain.harness.clusters.docker.nodes.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.nodes.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.nodes.sdk_output import AttachedOutput, CreatedOutput
+from splitbrain.harness.clusters.docker.resident.processes import Resident, ResidentLink, dismiss_resident, list_hosted_runs
 from splitbrain.harness.clusters.docker.restarter import DockerRestarter, RestartableCluster
 from splitbrain.harness.clusters.install.commands import run_cancellable
 from splitbrain.harness.clusters.install.node_versions import NodeVersions, site_for_version, version_mechanisms
@@ -161,7 +162,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]
         if copy is not None:
-            resident = Resident(engine, copy.id, self._choose_helper_settings())
+            labels = await self._in_thread(self._read_resident_labels, copy.id)
+            resident = Resident(engine, labels, self._choose_helper_settings())
             # With a rootless Engine, only a helper's first process can find the namespace that has the bridges.
             self._agent_home = None if engine.is_rootless else resident
             steps.append(self._in_thread(self._follow_log_files, resident))
@@ -486,6 +488,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         assert self._created is not None
         with self._connected_engine.translate_errors(f"creating the container of {node.name}"):
             self._created.make_node(node, self._service(node))
+
+    def _read_resident_labels(self, copy_id: str) -> dict[str, str]:
+        with self._connected_engine.translate_errors("inspecting the copy"):
+            return read_copy_labels(self._connected_engine, copy_id, RESIDENT_ROLE)
 
     def _follow_log_files(self, resident: Resident) -> None:
         self._containers.follow_log_files(resident.start_process, lambda says: self._emit_threadsafe(Warned(says)))

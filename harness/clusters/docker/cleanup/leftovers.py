@@ -21,7 +21,6 @@ from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage
 from splitbrain.harness.clusters.docker.cleanup.leftover_data import remove_leftover_data
 from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, remove_private_folder
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
-from splitbrain.harness.clusters.docker.copies.resident import dismiss_resident, list_hosted_runs
 from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.engine.helper import RESIDENT_ROLE, run_once
 from splitbrain.harness.clusters.docker.engine.images import AGENT, BASE, helper_tag
@@ -29,6 +28,7 @@ from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
 from splitbrain.harness.clusters.docker.network.inspector import Inspector
 from splitbrain.harness.clusters.docker.nodes import record as docker_record
 from splitbrain.harness.clusters.docker.nodes.stop_claims import RECORD_ROLE
+from splitbrain.harness.clusters.docker.resident.processes import dismiss_resident, list_hosted_runs
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, format_error
 from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -41,7 +41,6 @@ from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Or
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.project.leaving_out import ALL_SERVICES
 from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
-from splitbrain.harness.clusters.docker.copies.resident import dismiss_resident
 from splitbrain.harness.clusters.docker.copies.settings.settings_files import read_original_folders
 from splitbrain.harness.clusters.docker.copies.settings.settings_writer import seed_named_files
 from splitbrain.harness.clusters.docker.copies.start.evidence import register_copy_secrets, store_logs_on_failure
@@ -55,6 +54,7 @@ from splitbrain.harness.clusters.docker.engine.images import ensure_images
 from splitbrain.harness.clusters.docker.engine.labels import PROJECT
 from splitbrain.harness.clusters.docker.network.firewall import guard_services, install_firewall
 from splitbrain.harness.clusters.docker.nodes.watch import DOCKER_ERRORS
+from splitbrain.harness.clusters.docker.resident.processes import dismiss_resident
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest

@@ -9,8 +9,8 @@ import time
 import pytest
 
 from splitbrain.harness.clusters.docker.cleanup.marker import list_copies
-from splitbrain.harness.clusters.docker.copies.resident import list_hosted_runs
 from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.resident.processes import list_hosted_runs
 from splitbrain.harness.core.events.faults import AgentLost
 from splitbrain.harness.store.events import read_events
 from testkit.harness import copies

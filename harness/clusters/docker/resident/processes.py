@@ -19,12 +19,9 @@ from typing import Any
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.backends.agent_link import AgentLink
-from splitbrain.harness.clusters.docker.cleanup.marker import read_copy_labels
-from splitbrain.harness.clusters.docker.copies import resident_program
 from splitbrain.harness.clusters.docker.engine import streams
-from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.engine.helper import (
-    RESIDENT_ROLE,
     create_helper,
     detach_socket,
     make_agent_command,
@@ -32,17 +29,18 @@ from splitbrain.harness.clusters.docker.engine.helper import (
     stop_helper,
 )
 from splitbrain.harness.clusters.docker.facts.facts import list_processes
+from splitbrain.harness.clusters.docker.resident import first_process
 
 POLL_INTERVAL_S = 1.0
-WRAPPER = ("sh", "-c", f'exec flock --no-fork {resident_program.LOCK_PREFIX}$$ unshare --mount "$@"', "sh")
+WRAPPER = ("sh", "-c", f'exec flock --no-fork {first_process.LOCK_PREFIX}$$ unshare --mount "$@"', "sh")
 
 
 class Resident:
-    """The helper of one copy, as one run uses it. `host` has the container's additional settings. Docker's exceptions propagate."""
+    """The helper of one copy, as one run uses it. `labels` and `host` are for its container. Docker's exceptions propagate."""
 
-    def __init__(self, engine: Engine, copy_id: str, host: Mapping[str, Any]) -> None:
-        self._engine, self._copy_id, self._host = engine, copy_id, host
-        self._name = _name_resident(copy_id)
+    def __init__(self, engine: Engine, labels: Mapping[str, str], host: Mapping[str, Any]) -> None:
+        self._engine, self._labels, self._host = engine, labels, host
+        self._name = _name_resident(labels[RUN])
         self._lock = threading.Lock()
 
     def start_process(self, command: Sequence[str]) -> socket.socket:
@@ -78,9 +76,8 @@ class Resident:
 
     def _replace_container(self) -> None:
         remove_container(self._engine, self._name)
-        command = ["python3", "-I", "-S", "-c", inspect.getsource(resident_program)]
-        labels = read_copy_labels(self._engine, self._copy_id, RESIDENT_ROLE)
-        self._engine.api.start(create_helper(self._engine, self._name, command, labels, host=self._host))
+        command = ["python3", "-I", "-S", "-c", inspect.getsource(first_process)]
+        self._engine.api.start(create_helper(self._engine, self._name, command, self._labels, host=self._host))
 
 
 class ResidentLink(AgentLink):

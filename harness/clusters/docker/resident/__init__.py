@@ -1,0 +1,1 @@
+"""The helper container that stays with a copy."""
