@@ -45,7 +45,7 @@ def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int]
     `reads` are the reads of one object, and `writes` the positions of its other operations.
     """
     ordered = sorted(reads, key=lambda read: read.call)
-    final = [read for read in ordered if isinstance(ext := history.ops[read.ret].ext, dict) and ext.get("final?") is True]
+    final = [read for read in ordered if isinstance(ext := history.read_ext(read.ret), dict) and ext.get("final?") is True]
     if not final and is_eventual(expected) and (last_write := max(writes, default=None)) is not None:
         final = _keep_after_pause(history, [read for read in ordered if read.call > last_write], last_write)
     return sorted({read.process: read for read in final}.values(), key=lambda read: read.call)

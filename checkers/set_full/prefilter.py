@@ -7,9 +7,12 @@ and since all reads have it, it distinguishes no two of them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.act_arrays import mark_changes
 from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetOperations
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK
@@ -59,13 +62,21 @@ def prefilter_set_run(lines: Table) -> SetOperations | None:
             set_ops.failed.setdefault(added_element, invocation)
         else:
             set_ops.adds.setdefault(added_element, []).append(Change(invocation, completion if kind == KINDS[OK] else INFINITY, process))
-    for invocation, completion, elements in zip(call[reads].tolist(), done[reads].tolist(), read_contents, strict=True):
+    shown = _list_remaining(read_contents, element[sound])
+    for invocation, completion, remaining in zip(call[reads].tolist(), done[reads].tolist(), shown, strict=True):
         node = outline.names[outline.node[completion]] or outline.names[outline.node[invocation]] or None
-        set_ops.reads.append(
-            Read(invocation, completion, node, elements[~np.isin(elements, element[sound])].tolist(), int(outline.process[invocation]))
-        )
+        set_ops.reads.append(Read(invocation, completion, node, remaining, int(outline.process[invocation])))
     set_ops.reads.sort(key=lambda read: read.ret)
     return set_ops
+
+
+def _list_remaining(reads: Sequence[Ints], sound: Ints) -> Iterator[list[int]]:
+    """Yield each read's other elements. The reads share one object for each, which takes a fifth of the memory."""
+    values = np.sort(np.concatenate([sound, *reads]))
+    values = values[mark_changes(values)]
+    objects = values.astype(object)
+    for elements in reads:
+        yield objects[np.searchsorted(values, elements[~np.isin(elements, sound)])].tolist()
 
 
 def _occurs_once(wanted: Ints, elements: Ints) -> NDArray[np.bool_]:

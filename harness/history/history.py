@@ -96,6 +96,10 @@ class History:
             return decode_in_batches(self.table or arrays, positions)
         return (self.ops[position] for position in positions.tolist())
 
+    def read_ext(self, position: int) -> Any:
+        """Return the `ext` of an op. In a large history, this does not keep its value, which may be a huge read."""
+        return self.ops[position].ext if self.table is None or self.is_decoded else self.table.read_ext(position)
+
     def _get_undecoded(self) -> Decodable | None:
         """Return the arrays from which the ops are decoded on demand, or None if they all exist as objects."""
         return None if self.is_decoded else cast("LazyOps", self.ops).columns

@@ -29,9 +29,12 @@ class Decodable(Protocol):
 
 
 def decode_in_batches(columns: Decodable, positions: Any) -> Iterator[Op]:
-    """Yield the ops at these positions, without keeping them."""
-    for first in range(0, len(positions), BATCH_OPS):
-        yield from columns.ops(positions[first : first + BATCH_OPS])
+    """Yield the ops at these positions, without keeping them. Batches start small, since a caller may want only the first op."""
+    first = 0
+    while first < len(positions):
+        end = first + min(first + 1, BATCH_OPS)
+        yield from columns.ops(positions[first:end])
+        first = end
 
 
 def decode_times(columns: Decodable) -> NDArray[np.int64]:

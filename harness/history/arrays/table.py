@@ -176,6 +176,10 @@ class Table:
         others = iter(self._decode(positions[~is_kept]))
         return [self._get_kept(at) if kept else next(others) for at, kept in zip(positions.tolist(), is_kept.tolist(), strict=True)]
 
+    def read_ext(self, position: int) -> Any:
+        """Return the `ext` of an op, without keeping its value."""
+        return (self.odd.get(position) or self._cache.get(position) or self._decode(np.array([position]))[0]).ext
+
     def _get_kept(self, position: int) -> Op:
         if position not in self.odd and position not in self._cache:
             (self._cache[position],) = self._decode(np.array([position]))

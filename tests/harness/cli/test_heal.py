@@ -108,7 +108,7 @@ def test_only_a_heal_without_a_place_mentions_runs_by_url(healed, capsys):
 def test_kept_cluster_is_live_while_a_live_run_is_attached_to_it(monkeypatch):
     monkeypatch.setattr(docker_leftovers, "is_owner_alive", lambda labels: "alive" in labels)
     runs = {"kept": [{}], "dead": [{}], "user": [{"alive": "1", docker_leftovers.ATTACHED: "sb-kept-n1"}]}
-    assert docker_leftovers._find_living(runs) == {"kept", "user"}
+    assert docker_leftovers._find_living(runs, {}) == {"kept", "user"}
 
 
 def test_live_run_that_an_ssh_host_reports_is_ended_only_by_the_second_pass(monkeypatch, capsys):
