@@ -87,7 +87,7 @@ def time_table(build: Build, file: Path) -> Row:
         "cpu_s": round(done.cpu_s, 1),
         "failing_s": round(measure_failing_s(assessment), 1),
         "containers": dict(containers),
-        "plays": len(list(assessment.glob("parts/*"))),
+        "plays": len(list(assessment.glob("parts/*/events.jsonl"))),
         "rows": {row["failure"]: [row[field] for field in ROW_FIELDS] for row in rows},
     }
 
