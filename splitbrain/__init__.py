@@ -216,7 +216,7 @@ _EXPORTS = {
         "splitbrain.harness.history.history",
         "ops header notes txns table columns operations outline where is_decoded of_nemesis note_interpretation replace_ops by_sessions "
         "calls",
-        internal="interpretations is_printed route shared",
+        internal="interpretations is_printed read_ext route shared",
     ),
     "Holds": _Export("splitbrain.harness.core.protocols.status"),
     "HoldsOverTime": _Export("splitbrain.harness.core.protocols.status"),
