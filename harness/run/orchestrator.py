@@ -266,8 +266,7 @@ class _Orchestrator:
         self.setup = await self._run_with_deadline(UP_LIMIT_S, updating, "the settings were not read")
         routes = None
         if self.plan.via:
-            is_known = self.decision is not None and self.decision.way_in.via == self.plan.via
-            opening = open_entry_routes(self.setup, self.running, serving, self.events.emit, self.view.say, is_known)
+            opening = open_entry_routes(self.setup, self.running, serving, self.events.emit, self.view.say)
             limit_s = UP_LIMIT_S + float(self.target.opt["ready_timeout"])
             routes, self.setup = await self._run_with_deadline(limit_s, opening, f"--via {self.plan.via} did not answer")
             self._announce_unused_nodes(routes.entry.proxies)

@@ -40,12 +40,10 @@ NO_FAULTS = "no fault was injected"
 Request = Callable[[Access], Awaitable[None]]
 
 
-async def open_entry_routes(
-    setup: Setup, running: Running, serving: Sequence[str], emit: Emit, say: Say, is_known: bool = False
-) -> tuple[EntryRoutes, Setup]:
+async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[str], emit: Emit, say: Say) -> tuple[EntryRoutes, Setup]:
     """Check the cluster's entry point, and record it. Raise SplitbrainError if it cannot be used.
 
-    Return the routes through it, and the set-up with the promise that holds on them. `is_known` is as for `EntryCheck`.
+    Return the routes through it, and the set-up with the promise that holds on them.
     """
     target, cluster = running.target, running.cluster
     entry = cluster.entry_point
@@ -54,7 +52,7 @@ async def open_entry_routes(
     if kind is None:
         problem = f"--via cannot check where {entry.label} leads, because {target.name}'s client has no register, set, counter or list"
         raise UsageError(problem, NO_FAULTS, "add `read` and `write` to the client, or leave out --via")
-    await EntryCheck(target, kind, EntryRoutes(running, serving, entry), is_copy=bool(setup.plan.compose_files), is_known=is_known).run()
+    await EntryCheck(target, kind, EntryRoutes(running, serving, entry), is_copy=bool(setup.plan.compose_files)).run()
     # The check has made connections along the whole way, which show the other proxies on it.
     entry = cluster.entry_point = entry._replace(
         proxies={**_list_inner_proxies(setup, running), **entry.proxies, **await cluster.trace_proxies()}
@@ -87,18 +85,13 @@ class EntryCheck:
     """The check of one entry point. The names of its markers begin with `prefix`, by default the run's.
 
     On a copy, the last row's failover may have ended only a moment ago, so its proxies get as much time as new ones.
-    If the entry point `is_known`, it has passed this check on the project's first copy. Its backends are then not searched for a foreign
-    one again, but only given one turn each.
     """
 
-    def __init__(
-        self, target: Target, kind: MarkerKind, routes: EntryRoutes, prefix: str = "", is_copy: bool = False, is_known: bool = False
-    ) -> None:
+    def __init__(self, target: Target, kind: MarkerKind, routes: EntryRoutes, prefix: str = "", is_copy: bool = False) -> None:
         self._target, self._kind, self._entry = target, kind, routes.entry
         self._servers = [allow_time(routes.make_access(node)) for node in routes.serving]
         self._entries = [allow_time(routes.make_access(node)) for node in routes.entry.nodes]
         self._prefix = prefix or data_prefix(self._servers[0].site.run_id)
-        self._reads_per_backend = 1 if is_known else READS_PER_BACKEND
         ready_s = float(target.opt["ready_timeout"])
         is_starting = is_copy or clock.time() - routes.entry.started < STARTUP_AGE_S
         self._patience_s = ready_s if is_starting else min(ready_s, scale_limit(PATIENCE_S))
@@ -132,7 +125,7 @@ class EntryCheck:
         A balancer may have a single foreign backend, which answers with nothing or with an error. A replica that is still catching up
         looks the same, so the series is repeated, but too few times to pass by luck.
         """
-        reads = self._reads_per_backend * (len(self._servers) + 1)
+        reads = READS_PER_BACKEND * (len(self._servers) + 1)
         problem = ""
         for _ in range(MAX_SERIES):
             if problem:

@@ -208,7 +208,7 @@ class FrontTrial:
         is_async = not capabilities.is_blocking(self._target.client_class())
         if is_async and await attempt(partial(written.write_at_once, count=self._clients), access):  # such as a small pool of sessions
             return _Port(port, True, f"does not serve {self._clients} clients at once")
-        try:  # the runs rely on this, and check less
+        try:  # each run will make this check too
             await EntryCheck(self._target, self._kind, routes, f"{self._prefix}{node}-{port}-").run()
         except SplitbrainError as error:
             return _Port(port, True, mask(error.seen.removeprefix(f"--via {routes.entry.label} ")))
