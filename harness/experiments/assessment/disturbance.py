@@ -67,7 +67,7 @@ def _was_overloaded(run: Path, row: AssessedRow, since_wall_ns: int) -> bool:
 
 
 def _find_failed_wait(events: Events) -> tuple[int, int] | None:
-    """Return the start and the end of the wait for recovery, if that is where the run gave up on all nodes that it has given up on."""
+    """Return the start and the end of the failed wait for recovery. Return None if there is none, or if a later wait failed too."""
     began, ended = map(events.phase_starts.get, ("recover", "settle"))
     given_up = [event.time for event in events.select(NotRecovered)]
     if began is None or ended is None or not given_up or not all(began <= time <= ended for time in given_up):

@@ -163,7 +163,7 @@ class SideBySide:
         return self._is_large and restarts_project(row)
 
     def _has_room_for_copy(self) -> bool:
-        """Only a row can be disturbed. Without one, starts may fill the CPU, which takes one more than it has cores."""
+        """Return whether another copy may start. While no row can be disturbed, there may be one start more than there are cores."""
         if self._is_playing():
             return self._has_room_for(is_start=True)
         return sum(state.is_starting for state in self._states) <= self._cores
