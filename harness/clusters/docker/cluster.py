@@ -158,16 +158,16 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self._offers = [*self._offers, *restarter.list_mechanisms(self._shared_namespaces, self._traced_copy is not None)]
         await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
-        steps: list[Any] = [self.plane.open()]
-        if not self.spec.attach:
-            steps += [self._in_thread(self._make_node, node) for node in self.nodes]
+        steps: list[Any] = []
         if copy is not None:
             labels = await self._in_thread(self._read_resident_labels, copy.id)
             resident = Resident(engine, labels, self._choose_helper_settings())
             # With a rootless Engine, only a helper's first process can find the namespace that has the bridges.
             self._agent_home = None if engine.is_rootless else resident
             steps.append(self._in_thread(self._follow_log_files, resident))
-        await finish_all(steps)
+        if not self.spec.attach:
+            steps += [self._in_thread(self._make_node, node) for node in self.nodes]
+        await finish_all([self.plane.open(), *steps])
         if self.spec.attach:
             await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
             await self._first_start()

@@ -19,6 +19,7 @@ from splitbrain.harness.store.assertions import ASSERTIONS_FILE, list_satisfied_
 from splitbrain.harness.store.crashes import SweepLog
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.sweeps.runs import explain_failed_assertions
+from tests.harness.clusters.docker.made_up_files import answer_stat
 from tests.harness.failed_sweep import decide_verdict
 
 VERSION = b'{"antithesis_sdk": {"protocol_version": "1.1.0"}}\n'
@@ -257,7 +258,7 @@ class AttachedNode(Node):
         return {"Id": label, "Config": {"Env": [f"{VARIABLE}=/out"]}, "HostConfig": {}}
 
     def head(self, url, params, timeout):
-        return SimpleNamespace(status_code=200, headers={})
+        return answer_stat({"size": len(self.content), "mtime": hash(self.content)})
 
     def get_archive(self, container, path):
         return (part for part in [make_tar({"out": self.content}, 0o644)]), {"size": len(self.content)}

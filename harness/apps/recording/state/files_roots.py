@@ -13,18 +13,18 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from docker.utils import decode_json_header
+from docker.errors import APIError
 
 from splitbrain.harness.apps.recording.state.ownership import MOUNT_OPTION, Mount, Project, has_generated_name
 from splitbrain.harness.apps.recording.state.restorable import UNTOUCHED
 from splitbrain.harness.apps.scenarios.stores.discovery import OTHER_DATABASES, OTHER_SERVERS, TOOLS, list_programs
 from splitbrain.harness.clusters.docker.copies.isolation.binds import is_within
+from splitbrain.harness.clusters.docker.engine.container_files import is_folder, stat_path
 from splitbrain.harness.clusters.docker.engine.host_paths import list_protected_folders
 from splitbrain.harness.clusters.survey.detection import detect_systems
 from splitbrain.harness.core.errors import SetupError
 
 ADDED = 1  # in Docker's list of changes
-DIRECTORY_BIT = 1 << 31  # in Docker's file modes
 MAX_CREATED = 20  # more new folders than this are an installation
 UNUSED_VOLUME = "/data/configdb"  # the image of MongoDB declares it, but only a sharded cluster uses it
 NOT_DATA = re.compile(  # in a container's own file system
@@ -202,11 +202,11 @@ def _build_named_root(project: Project, name: str, service: str, path: str) -> R
 
 
 def _is_folder(project: Project, container: str, path: str) -> bool:
-    api = project.engine.api
     with project.engine.translate_errors(f"inspecting {path} in {container}"):
-        reply = api.head(f"{api.base_url}/v{api.api_version}/containers/{container}/archive", params={"path": path}, timeout=api.timeout)
-    status = reply.headers.get("X-Docker-Container-Path-Stat")
-    return bool(status and decode_json_header(status)["mode"] & DIRECTORY_BIT)
+        try:
+            return is_folder(stat_path(project.engine, container, path))
+        except APIError:
+            return False
 
 
 def _name(project: Project, container: str, path: str) -> str:

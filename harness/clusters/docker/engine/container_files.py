@@ -18,12 +18,13 @@ from splitbrain.harness.clusters.docker.engine.engine import Engine
 
 HEADER_BYTES = 1 << 14  # what an archive may add to a file
 MAX_BYTES_IN_MEMORY = 1 << 20
+DIRECTORY_BIT = 1 << 31  # in Go's file modes
 
 _texts: dict[tuple[str, str], tuple[Mapping[str, Any], str]] = {}  # (container, path) -> its status when it was read, and its text
 
 
 def stat_path(engine: Engine, container: str, path: str) -> Mapping[str, Any]:
-    """Return the "size", "mtime" and "linkTarget" of a path. Raise NotFound if it is missing. Docker's SDK has no such call."""
+    """Return the "size", "mode", "mtime" and "linkTarget" of a path. Raise NotFound if it is missing. Docker's SDK has no such call."""
     api = engine.api
     response = api.head(f"{api.base_url}/v{api.api_version}/containers/{container}/archive", params={"path": path}, timeout=api.timeout)
     try:
@@ -31,6 +32,11 @@ def stat_path(engine: Engine, container: str, path: str) -> Mapping[str, Any]:
     except HTTPError as error:
         raise create_api_error_from_http_exception(error) from error
     return dict(decode_json_header(response.headers["X-Docker-Container-Path-Stat"]))
+
+
+def is_folder(status: Mapping[str, Any]) -> bool:
+    """Return whether a result of `stat_path` is that of a folder, and not of a link to one."""
+    return bool(status["mode"] & DIRECTORY_BIT)
 
 
 def read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:

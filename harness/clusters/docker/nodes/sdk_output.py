@@ -22,6 +22,7 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone
+from splitbrain.harness.clusters.docker.engine.container_files import stat_path
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.nodes.created import SDK_FOLDER, read_first_file
 from splitbrain.harness.clusters.docker.nodes.watch import DOCKER_ERRORS
@@ -63,19 +64,18 @@ class AttachedFile:
         self._engine, self._container, self.path = engine, container, path
         self.nodes: tuple[str, ...] = ()
         self._tail = Tail()
-        self._version: str | None = None
+        self._version: Mapping[str, Any] | None = None
         self._earlier = b""  # the content from before the run, as far as the file has never been shorter
 
     def read(self, is_earlier: bool = False) -> list[SdkOutput]:
         """Return what is new. Raise one of READ_ERRORS if the file cannot be read."""
-        api = self._engine.api
-        # Docker's SDK has no call that only describes a file. The header has its size and its time of change.
-        url = f"{api.base_url}/v{api.api_version}/containers/{self._container}/archive"
-        response = api.head(url, params={"path": self.path}, timeout=api.timeout)
-        version = response.headers.get("X-Docker-Container-Path-Stat")
-        if response.status_code == 404 or (version is not None and version == self._version):  # the program may create it later
+        try:
+            version = stat_path(self._engine, self._container, self.path)
+        except NotFound:  # the program may create it later
             return []
-        stream, description = api.get_archive(self._container, self.path)
+        if version == self._version:
+            return []
+        stream, description = self._engine.api.get_archive(self._container, self.path)
         with contextlib.closing(stream):
             if description["size"] > MAX_FILE_BYTES:
                 raise ValueError(f"it is larger than {MAX_FILE_BYTES >> 20} MB")

@@ -11,6 +11,14 @@ import requests
 _ticks = itertools.count()
 
 
+def answer_stat(status, code=200):
+    """Return the Engine's response to a question about a path."""
+    response = requests.Response()
+    response.status_code, response.raw = code, io.BytesIO()
+    response.headers["X-Docker-Container-Path-Stat"] = base64.b64encode(json.dumps(status).encode())
+    return response
+
+
 class FileEngine:
     """`links` has the resolved target of each symbolic link. `fetched` lists the paths whose content was asked for."""
 
@@ -26,13 +34,10 @@ class FileEngine:
         self._files[path] = content, next(_ticks)
 
     def head(self, url, params, timeout):
-        path, response = params["path"], requests.Response()
-        response.status_code = 200 if path in self._files | self._links else 404
-        response.raw = io.BytesIO()
+        path = params["path"]
         content, mtime = self._files.get(path, (b"", 0))
         status = {"size": len(content), "mtime": mtime, "linkTarget": self._links.get(path, "")}
-        response.headers["X-Docker-Container-Path-Stat"] = base64.b64encode(json.dumps(status).encode())
-        return response
+        return answer_stat(status, 200 if path in self._files | self._links else 404)
 
     def get_archive(self, container, path):
         self.fetched.append(path)

@@ -15,11 +15,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from docker.utils import decode_json_header
+from docker.errors import APIError
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.docker.compose.model import escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.engine.container_files import is_folder, stat_path
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.helper import remove_container
 from splitbrain.harness.core.protocols.copies import Copy
@@ -33,7 +34,6 @@ DATA_OPTION = re.compile(
 SYSTEM_FOLDERS = ("/", "/etc", "/home", "/opt", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib")
 FAILS_ON_MOUNT_POINT = re.compile(r"\b(rm -\w*r\w* [^\s*]+(\s|$)|rmdir |mv |mkdir (?!-p))")
 KERNEL_FOLDERS = ("/dev", "/proc", "/sys")
-DIRECTORY_BIT = 1 << 31  # of Go's file modes
 
 
 def get_target(mount: Mapping[str, Any]) -> str:
@@ -151,11 +151,8 @@ def _choose_mount_point(engine: Engine, blueprint: Blueprint, image: str, folder
     try:
         missing = ""
         while folder not in SYSTEM_FOLDERS and folder != missing:
-            url = f"{api.base_url}/v{api.api_version}/containers/{container}/archive"  # the SDK could only download the folder
-            answer = api.head(url, params={"path": folder}, timeout=api.timeout)
-            if answer.ok:
-                status = decode_json_header(answer.headers["X-Docker-Container-Path-Stat"])
-                return folder if status["mode"] & DIRECTORY_BIT else ""
+            with contextlib.suppress(APIError):  # not only NotFound: a file may be in place of a parent
+                return folder if is_folder(stat_path(engine, container, folder)) else ""
             missing, folder = folder, posixpath.dirname(folder)
         return missing
     finally:

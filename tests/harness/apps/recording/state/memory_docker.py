@@ -1,17 +1,15 @@
 """A Compose project as dictionaries, with the calls of Docker's API and of `ContainerApplication` that restoring uses."""
 
-import base64
 import contextlib
-import json
-from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 from docker.errors import NotFound
 
-from splitbrain.harness.apps.recording.state.files_roots import DIRECTORY_BIT
 from splitbrain.harness.apps.scenarios.containers import ContainerApplication
+from splitbrain.harness.clusters.docker.engine.container_files import DIRECTORY_BIT
 from splitbrain.harness.clusters.docker.engine.labels import NUMBER, PROJECT
 from splitbrain.harness.core.protocols.containers import Container
+from tests.harness.clusters.docker.made_up_files import answer_stat
 
 LABELS = {PROJECT: "shop", NUMBER: "1"}
 
@@ -92,4 +90,4 @@ class MemoryDocker:
     def head(self, url, params, timeout):
         assert url.split("/")[3] in self.inspected
         mode = 0o644 if "." in params["path"] else DIRECTORY_BIT
-        return SimpleNamespace(headers={"X-Docker-Container-Path-Stat": base64.b64encode(json.dumps({"mode": mode}).encode())})
+        return answer_stat({"mode": mode})
