@@ -192,5 +192,6 @@ def _tally_sessions(sessions: SessionColumns) -> Tally:
     """Return the tally of the columns of sessions."""
     ok, count = int(sessions.ok.sum()), len(sessions.ok)
     ended = Counter({type_: number for type_, number in (("ok", ok), ("fail", count - ok)) if number})
-    errors = Counter({f"fail: {ABORTED_ERROR}": count - ok} if ok < count else {})
+    errors = Counter(f"fail: {error}" for error in sessions.errors.values())
+    errors += Counter({f"fail: {ABORTED_ERROR}": count - ok - len(sessions.errors)})
     return Counter({"txn": count}), {"txn": ended}, errors

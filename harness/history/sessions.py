@@ -17,6 +17,7 @@ from splitbrain.harness.history.history import History
 
 SessionMicroOp = list[Any]
 ABORTED_ERROR = "aborted"  # default reason of a failed transaction
+WITHOUT_SUCCESS_ERROR, FAILED_WRITES_ERROR = "without success", "writes without success"  # dbcop's reasons
 INITIAL_VALUE = 0  # initial value in formats without null: Plume, dbcop
 
 

@@ -1,4 +1,4 @@
-"""Reads a large history of sessions (Plume's or AWDIT's text, Cobra's logs) straight into arrays.
+"""Reads a large history of sessions (Plume's or AWDIT's text, Cobra's logs, dbcop's files) straight into arrays.
 
 A session is one client's sequence of transactions, and a micro-op is one read or write. Creating a million transactions as Python objects
 takes a minute; as arrays they take a second. A kernel (session_kernels.py) parses one array entry per micro-op. These are then grouped into
@@ -14,7 +14,7 @@ outside the kernel's grammar, gets no columns and goes to that reader.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -24,7 +24,7 @@ from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
 from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.sessions import ABORTED_ERROR, make_session_header
+from splitbrain.harness.history.sessions import ABORTED_ERROR, FAILED_WRITES_ERROR, WITHOUT_SUCCESS_ERROR, make_session_header
 
 if TYPE_CHECKING:
     import numpy as np
@@ -44,6 +44,7 @@ class SessionColumns(NamedTuple):
     write, key, value  per micro-op
     null               per micro-op: it read the initial state, so `value` is ignored
     unsigned           keys and values are to be read as uint64
+    errors             transaction -> why it failed, unless that is ABORTED_ERROR
     """
 
     session: Ints
@@ -55,6 +56,7 @@ class SessionColumns(NamedTuple):
     value: Ints
     null: Flags
     unsigned: bool = False
+    errors: Mapping[int, str] = {}
 
     @property
     def kind(self) -> NDArray[np.int8]:
@@ -86,7 +88,8 @@ class SessionColumns(NamedTuple):
         ok = bool(self.ok[txn])
         mops: list[list[Any]] = [[f, key, value if f == "w" or (is_completion and ok) else None] for f, key, value in self.mops(txn)]
         type_ = (OK if ok else FAIL) if is_completion else INVOKE
-        return Op(position, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if is_completion and not ok else None)
+        error = self.errors.get(txn, ABORTED_ERROR) if is_completion and not ok else None
+        return Op(position, 0, int(self.session[txn]), type_, "txn", mops, error)
 
     def find_writers(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
         """Return the invocations of all transactions that write one of these (key, value) pairs, and perhaps some more."""
@@ -174,6 +177,29 @@ def read_cobra(logs: list[tuple[int, bytes]], read_general: Callable[[], History
         np.array(sessions), np.ones(txn_count, np.bool_), start[:txn_count], size[:txn_count], *columns, unsigned=True
     )
     return History(LazyOps(session_arrays, lambda: read_general().ops), make_session_header(False))
+
+
+def read_dbcop(data: bytes, begin: int, read_general: Callable[[], History]) -> History | None:
+    """Return the history whose list of sessions is at `begin`, or None if it is malformed. `read_general` is as in `read_plume`."""
+    if not use_kernels():
+        return None
+    import numpy as np
+
+    from splitbrain.harness.history.arrays import session_kernels as kernels
+
+    max_mops, max_txns = len(data) // kernels.EVENT_BYTES, len(data) // kernels.MIN_RECORD_BYTES
+    write, key, value = np.empty(max_mops, np.bool_), np.empty(max_mops, np.int64), np.empty(max_mops, np.int64)
+    session, outcome, end = (np.empty(max_txns, np.int64) for _ in range(3))
+    count = kernels.parse_dbcop(np.frombuffer(data, np.uint8)[begin:], write, key, value, session, outcome, end)
+    if count <= 0 or not end[count - 1]:
+        return None
+    session, outcome, end = session[:count], outcome[:count], end[:count]
+    write, key, value = write[: end[-1]], key[: end[-1]], value[: end[-1]]
+    errors = dict.fromkeys(np.flatnonzero(outcome == kernels.WITHOUT_SUCCESS).tolist(), WITHOUT_SUCCESS_ERROR)
+    errors |= dict.fromkeys(np.flatnonzero(outcome == kernels.FAILED_WRITES).tolist(), FAILED_WRITES_ERROR)
+    size, null = np.diff(end, prepend=0), _find_initial_reads(write, key, value, zero_is_initial=True)
+    columns = SessionColumns(session, outcome == kernels.COMMITTED, end - size, size, write, key, value, null, unsigned=True, errors=errors)
+    return History(LazyOps(columns, lambda: read_general().ops), make_session_header(False))
 
 
 def _reads_name_their_writers(write: Flags, null: Flags, value: Ints, writer_txn: Ints) -> bool:

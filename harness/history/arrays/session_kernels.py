@@ -20,6 +20,8 @@ ABORTED = -1
 S, C, BIG_W, BIG_R = (ord(c) for c in "SCWR")  # records of Cobra's logs
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF  # Cobra's markers for a read of the initial state
 MIN_RECORD_BYTES = 9  # a letter and one field
+EVENT_BYTES = 18  # in dbcop's files: a flag, two fields and a flag
+COMMITTED, WITHOUT_SUCCESS, FAILED_WRITES = range(3)  # the outcomes of dbcop's transactions
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -216,3 +218,57 @@ def find_ranges(txn_of_mop, txn_first_mop, txn_size):  # type: ignore[no-untyped
         if txn_size[txn_of_mop[i]] == 0:
             txn_first_mop[txn_of_mop[i]] = i
         txn_size[txn_of_mop[i]] += 1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _read_little_endian(buf, pos):  # type: ignore[no-untyped-def]
+    """Return the 8 bytes at `pos` as an int64, or -1 if the file ends before them."""
+    if pos + 8 > len(buf):
+        return np.int64(-1)
+    number = np.int64(0)
+    for byte in range(8):
+        number |= np.int64(buf[pos + byte]) << 8 * byte
+    return number
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _copy_events(buf, begin, end, success, only_writes, mop, is_write, key, value):  # type: ignore[no-untyped-def]
+    """Append dbcop's events with this success flag to the micro-ops, of which there are `mop`. Return their new number."""
+    for pos in range(begin, end, EVENT_BYTES):
+        if buf[pos + EVENT_BYTES - 1] == success and (buf[pos] or not only_writes):
+            is_write[mop], key[mop], value[mop] = buf[pos] == 1, _read_little_endian(buf, pos + 1), _read_little_endian(buf, pos + 9)
+            mop += 1
+    return mop
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def parse_dbcop(buf, is_write, key, value, session, outcome, txn_end):  # type: ignore[no-untyped-def]
+    """Parse dbcop's list of sessions (see dbcop.py). Return the number of transactions, or -1 if the list is malformed.
+
+    `is_write`, `key` and `value` are per micro-op. The others are per transaction: `txn_end` is the end of its range of micro-ops.
+    """
+    session_count, pos, mop, txn = _read_little_endian(buf, np.int64(0)), np.int64(8), np.int64(0), 0
+    for number in range(session_count):
+        txn_count, pos = _read_little_endian(buf, pos), pos + 8
+        if txn_count < 0:
+            return -1
+        for _ in range(txn_count):
+            event_count, begin = _read_little_endian(buf, pos), pos + 8
+            if event_count < 0 or event_count > (len(buf) - begin - 1) // EVENT_BYTES:
+                return -1
+            end = begin + event_count * EVENT_BYTES
+            flags = buf[end]
+            for event in range(begin, end, EVENT_BYTES):
+                flags |= buf[event] | buf[event + EVENT_BYTES - 1]
+            if flags > 1:
+                return -1
+            is_failed, pos = buf[end] == 0, end + 1
+            successful_end = _copy_events(buf, begin, end, np.int64(1), is_failed, mop, is_write, key, value)
+            mop = _copy_events(buf, begin, end, np.int64(0), np.bool_(True), successful_end, is_write, key, value)
+            if not is_failed:
+                session[txn], outcome[txn], txn_end[txn] = number, COMMITTED, successful_end
+                txn += 1
+            if is_failed or mop > successful_end:
+                session[txn], outcome[txn], txn_end[txn] = number, WITHOUT_SUCCESS if is_failed else FAILED_WRITES, mop
+                txn += 1
+    return txn if pos == len(buf) and session_count >= 0 else -1

@@ -19,10 +19,17 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.sessions import SessionTxn, build_session_history, mark_initial_reads
+from splitbrain.harness.history.sessions import (
+    FAILED_WRITES_ERROR,
+    WITHOUT_SUCCESS_ERROR,
+    SessionTxn,
+    build_session_history,
+    mark_initial_reads,
+)
 
 _EVENT, _U64 = Struct("<?QQ?"), Struct("<Q")
 _DATE = re.compile(rb"\d{4}-\d\d-\d\d[T ]")
+MIN_COLUMN_BYTES = 250_000  # smaller files are read faster event by event than the kernels are loaded
 PARAMS_BYTES = 40  # bytes of the five numbers at the start
 _HINT = "give the complete file that dbcop wrote (history.bincode)"
 
@@ -40,7 +47,21 @@ def recognises(head: bytes) -> bool:
 
 
 def read(path: Path, data: bytes) -> History:
-    """Return the history. Sessions are numbered in order."""
+    """Return the history, as columns if the file is large."""
+    return (read_large(path, data) if len(data) >= MIN_COLUMN_BYTES else None) or read_events(path, data)
+
+
+def read_large(path: Path, data: bytes) -> History | None:
+    """Return the history as columns, or None if its sessions are malformed. `data` is bytes or a memory map."""
+    from splitbrain.harness.history.arrays.session_columns import read_dbcop
+
+    cursor = _Cursor(path, data)
+    cursor.skip_header()
+    return read_dbcop(data, cursor.at, lambda: read_events(path, data))
+
+
+def read_events(path: Path, data: bytes) -> History:
+    """Return the history, parsed event by event. Sessions are numbered in order."""
     check_fits_as_objects(path, data, SESSION_FACTOR)
     txns = _Cursor(path, data).read_transactions()
     mark_initial_reads(txns)
@@ -53,10 +74,13 @@ class _Cursor:
     def __init__(self, path: Path, data: bytes) -> None:
         self.path, self.data, self.at = path, data, 0
 
-    def read_transactions(self) -> list[SessionTxn]:
+    def skip_header(self) -> None:
         self.skip(PARAMS_BYTES, "five numbers")
         for description in ("info", "start", "end"):
             self.skip(self.read_u64(f"the length of {description}"), description)
+
+    def read_transactions(self) -> list[SessionTxn]:
+        self.skip_header()
         txns: list[SessionTxn] = []
         for session in range(self.read_u64("the number of sessions")):
             for _ in range(self.read_u64(f"the number of transactions of session {session}")):
@@ -69,7 +93,7 @@ class _Cursor:
         count = self.read_u64("the number of events of a transaction")
         if count * _EVENT.size > len(self.data) - self.at:
             self.fail(f"{count} events of {_EVENT.size} bytes were expected, {len(self.data) - self.at} bytes are left")
-        successful, failed_writes = SessionTxn(session, OK, []), SessionTxn(session, FAIL, [], "writes without success")
+        successful, failed_writes = SessionTxn(session, OK, []), SessionTxn(session, FAIL, [], FAILED_WRITES_ERROR)
         for _ in range(count):
             self.check_flag(self.at, "whether an event is a write")
             self.check_flag(self.at + _EVENT.size - 1, "whether an event succeeded")
@@ -83,7 +107,7 @@ class _Cursor:
         self.at += 1
         if not self.data[self.at - 1]:
             mops = [mop for mop in successful.mops if mop[0] == "w"] + failed_writes.mops
-            return [SessionTxn(session, FAIL, mops, "without success")]
+            return [SessionTxn(session, FAIL, mops, WITHOUT_SUCCESS_ERROR)]
         return [successful, failed_writes] if failed_writes.mops else [successful]
 
     def check_flag(self, at: int, description: str) -> None:

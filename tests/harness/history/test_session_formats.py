@@ -8,10 +8,12 @@ from struct import pack
 import pytest
 from hypothesis import strategies as st
 
+from splitbrain.checkers.stats import Stats
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays.session_columns import get_session_columns, read_awdit, read_cobra, read_plume
-from splitbrain.harness.history.formats import awdit, plume
+from splitbrain.harness.history.formats import awdit, dbcop, plume
 from splitbrain.harness.history.formats import cobra as cobra_format
 from splitbrain.harness.history.read import read_history
 from tests.harness.history.fuzzing import PATH, fuzz
@@ -342,3 +344,24 @@ def test_recorded_logs_of_cobra():
         assert len(history) == 2 * count
         reads = [mop[2] for op in history.ops if op.type == "ok" for mop in op.value if mop[0] == "r"]
         assert not any(isinstance(value, list) for value in reads)  # each read names the transaction that has that write
+
+
+def test_dbcop_columns_equal_the_general_reader_and_refuse_what_it_rejects():
+    rng = random.Random(1)
+
+    def draw_txn():
+        numbers = (0, 1, 2, 2**64 - 1)
+        events = [(rng.random() < 0.5, rng.choice(numbers), rng.choice(numbers), rng.random() < 0.8) for _ in range(rng.randrange(4))]
+        return events, rng.random() < 0.8
+
+    read_as_columns = 0
+    for _ in range(300):
+        data = encode_dbcop(*([draw_txn() for _ in range(rng.randrange(4))] for _ in range(rng.randint(1, 3))))
+        at = rng.randrange(len(encode_dbcop()) - 8, len(data))
+        for variant in (data, data[:at], data[:at] + bytes([rng.choice((0, 1, 2, 255))]) + data[at + 1 :], data + b"\0"):
+            if (large := dbcop.read_large(PATH, variant)) is not None:
+                general, columns = dbcop.read_events(PATH, variant), get_session_columns(large)
+                assert [columns.op(position) for position in range(len(large))] == general.ops
+                assert Stats().check(large, CheckContext()) == Stats().check(general, CheckContext())
+                read_as_columns += 1
+    assert read_as_columns > 200
