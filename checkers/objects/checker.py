@@ -160,8 +160,10 @@ class Linearizable:
         if history.table is None or (self.nil, self.failed_cas) != ("value", "nothing"):
             return None
         from splitbrain.checkers.objects.cells import find_suspect_locks
+        from splitbrain.checkers.objects.guided import find_suspect_objects
 
-        return find_suspect_locks(history, self.model)
+        locks = find_suspect_locks(history, self.model)
+        return find_suspect_objects(history, self.model) if locks is None and self.keyed == "auto" else locks
 
     def _explain_as_lock(self, anomaly: Anomaly, object_ops: Sequence[Operation], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""

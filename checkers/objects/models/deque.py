@@ -5,12 +5,13 @@ Values may repeat.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers.objects.model import Act
 from splitbrain.checkers.objects.models.containers import Container
-from splitbrain.checkers.objects.operations import UNKNOWN
+from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 
 
 class Deque(Container):
@@ -54,3 +55,14 @@ class Deque(Container):
         if None in values or UNKNOWN in values:
             return False
         return verb == other_verb == "pop" or values[0] != values[1]
+
+    def select_violation(self, operations: Sequence[Operation]) -> Sequence[Operation] | None:
+        """Return the operations on a value that is popped more often than it was pushed by then, with the crashed pops; else None."""
+        pushes = [(op.call, 1, op.argument) for op in operations if op.f in self.puts]
+        pops = [(op.ret, -1, op.result) for op in operations if op.f in self.takes and op.result not in (None, UNKNOWN)]
+        present = Counter[Any]()
+        for _, change, value in sorted(pushes + pops, key=lambda event: event[0]):
+            present[value] += change
+            if present[value] < 0:
+                return [op for op in operations if (op.argument == value if op.f in self.puts else op.result in (value, UNKNOWN))]
+        return None
