@@ -5,7 +5,7 @@ refutation is a list of "lines", like those of a proof: each line shows that one
 
 Idea: split each transaction into a start and a commit. A ww, wr, process or real-time edge leads from a commit to a start, and an rw edge
 from a start to a commit. The events can be ordered if and only if every cycle of transactions has two adjacent rw edges, that is, if (ww ∪
-wr ∪ order) ; rw? is acyclic (checkers/serial/event_graph.py). Now let a and b be tied. If b's start already reaches a's commit, a cannot
+wr ∪ order) ; rw? is acyclic (checkers/polygraph/event_graph.py). Now let a and b be tied. If b's start already reaches a's commit, a cannot
 come first, so b must.
 
 Invariant: every edge in the graph holds in every valid order. A path from a start to a commit never has two adjacent rw edges, so the model

@@ -6,23 +6,79 @@ and the plain Python rules report the problem.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from splitbrain.checkers.rw_register.serial_order import OrderProblem
 
 if TYPE_CHECKING:
+    from splitbrain.checkers.act_arrays import Ints
+    from splitbrain.harness.history.arrays.session_columns import SessionColumns
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
+
+
+class RegisterArrays(NamedTuple):
+    """Transactions and their micro-ops, with the fields of `TxnColumns`. Keys are numbered from 0."""
+
+    call: Ints
+    ret: Ints
+    outcome: Ints
+    first: Ints
+    size: Ints
+    f: Ints
+    key: Ints
+    value: Ints
+    length: Ints
+    key_count: int
+
+    @classmethod
+    def from_columns(cls, columns: TxnColumns) -> RegisterArrays:
+        """Return the arrays of a history with real time."""
+        txns = (columns.call, columns.ret, columns.outcome, columns.first, columns.size)
+        return cls(*txns, columns.f, columns.key, columns.value, columns.length, len(columns.key_texts[0]))
+
+    @classmethod
+    def from_sessions(cls, columns: SessionColumns) -> RegisterArrays:
+        """Return the arrays of a history of sessions, in which all transactions overlap. Keys and values are renumbered."""
+        import numpy as np
+
+        from splitbrain.checkers.rw_register.kernels import FAIL, OK, READ, SCALAR, WRITE
+        from splitbrain.harness.history.arrays.columns import NULL
+
+        keys, key = np.unique(columns.key, return_inverse=True)
+        value = np.where(columns.null & ~columns.write, NULL, np.unique(columns.value, return_inverse=True)[1])
+        outcome, f = np.where(columns.ok, OK, FAIL).astype(np.int8), np.where(columns.write, WRITE, READ).astype(np.int8)
+        call, length = np.zeros(len(outcome), np.int64), np.full(len(f), SCALAR, np.int32)
+        return cls(call, call + 1, outcome, columns.start, columns.size, f, key.astype(np.int32), value, length, len(keys))
+
+    def select(self, txns: Ints) -> RegisterArrays:
+        """Return the arrays of only these transactions."""
+        return self._replace(
+            call=self.call[txns], ret=self.ret[txns], outcome=self.outcome[txns], first=self.first[txns], size=self.size[txns]
+        )
+
+    def list_mops(self, txns: Ints) -> tuple[Ints, Ints]:
+        """Return the micro-ops of these transactions, and the transaction of each."""
+        import numpy as np
+
+        size = self.size[txns]
+        owner = np.repeat(txns, size)
+        return np.repeat(self.first[txns] + size - np.cumsum(size), size) + np.arange(len(owner)), owner
 
 
 def build_problem_from_columns(columns: TxnColumns) -> OrderProblem | None:
     """Return the same as `build_order_problem` in serial_order.py, but as arrays. This costs about 0.2 us per micro-op."""
+    return build_problem_from_arrays(RegisterArrays.from_columns(columns))
+
+
+def build_problem_from_arrays(columns: RegisterArrays) -> OrderProblem | None:
+    """Return the input of the search, or None if a read has no possible writer or a value has several."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.kernels import OK, WRITE, fill_problem, index_writes, resolve_reads
     from splitbrain.harness.history.arrays.columns import NULL
     from splitbrain.harness.history.arrays.txn_columns import NEVER
 
-    txn_count, key_count, write_capacity = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f == WRITE))
+    txn_count, key_count, write_capacity = len(columns.call), columns.key_count, int(np.count_nonzero(columns.f == WRITE))
     if (columns.f == 1).any():  # an append: these are not registers
         return None
     mop_arrays = (columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value)

@@ -1,7 +1,7 @@
 """Run complete searches to decide the promised model when dependency inference leaves it open.
 
 Anomalies rule models out, but with an unknown version order their absence shows nothing. A complete search considers every version order.
-checkers.serial decides serializability and snapshot isolation in three variants each, and checkers.weak_isolation decides causal
+checkers.polygraph decides serializability and snapshot isolation in three variants each, and checkers.weak_isolation decides causal
 consistency. Any other model holds if a stronger one among those holds.
 
 The user may have assumed something about the order of each key's versions (`assumed`; see version_order.py). The searches ignore that. An
@@ -125,7 +125,7 @@ def _decide_by_order(
 
     A model outside SEARCHABLE_MODELS is decided only if a stronger one holds.
     """
-    from splitbrain.checkers.serial.checker import check_serial
+    from splitbrain.checkers.polygraph.verdicts import check_serial
 
     searched_model = find_searchable_model(model)
     if searched_model is None:

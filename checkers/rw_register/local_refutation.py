@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.checkers.polygraph.decide import decide_model
+from splitbrain.checkers.polygraph.verdicts import explain_decision
 from splitbrain.checkers.rw_register.serial_order import OrderProblem
-from splitbrain.checkers.serial.checker import explain_decision
-from splitbrain.checkers.serial.decide import decide_model
 from splitbrain.checkers.transactions.txns import WRITE, Txn
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 

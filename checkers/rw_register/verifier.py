@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.serial.verifier import verify_witness as of_orders
+from splitbrain.checkers.polygraph.verifier import verify_witness as of_orders
 from splitbrain.checkers.transactions.txns import select_mops_op
 from splitbrain.checkers.transactions.verifier import classify_cycle, is_same_value, is_simple_cycle
 from splitbrain.checkers.weak_isolation.verifier import verify_witness as of_levels

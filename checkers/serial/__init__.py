@@ -4,20 +4,10 @@ It decides whether the committed transactions have an order that explains every 
 reading a snapshot, with no two concurrent writers of a key (snapshot isolation). Each model has a plain, a session and a real-time variant.
 Values may be written more than once.
 
-Idea: some edges between transactions are certain, and the others depend on choices, such as which of two writes came first. The history is
-valid if and only if some set of choices leaves the graph acyclic. decide.py describes the steps of the search.
-
-Invariant: a valid verdict comes with an order that certificate.py has executed. An invalid one comes with a cycle for every combination of
-choices, which verifier.py can verify.
-
-Example: A writes x = 1 and y = 1, B writes x = 2 and y = 2, and R reads x = 1 and y = 2. If A precedes B, then B overwrote the x that R
-read, so R -rw-> B -wr-> R. If B precedes A, the same happens with y and A. Both choices close a cycle, so there is no order.
+The search is in checkers/polygraph/. large.py has the shortcuts for a large history.
 
 The verdict is unknown if the search exceeds its budget of conflicts, or if no transaction read anything. A violation rules out the
 requested model and all stronger ones, and also a weaker one if every cycle violates that too.
-
-Sources: Papadimitriou 1979 (polygraphs); Tan et al., Cobra, OSDI 2020; Huang et al., PolySI, PVLDB 2023; Zhang et al., Viper, EuroSys 2023
-(start and commit as two nodes); Eén & Sörensson 2003 (clause learning); Pearce & Kelly 2006 (incremental topological order).
 """
 
 from __future__ import annotations

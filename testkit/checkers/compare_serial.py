@@ -2,9 +2,10 @@
 
 from typing import NamedTuple
 
-from splitbrain.checkers.serial import prune, verify_witness
-from splitbrain.checkers.serial.checker import explain_decision
-from splitbrain.checkers.serial.decide import MODELS, decide_model
+from splitbrain.checkers.polygraph import prune
+from splitbrain.checkers.polygraph.decide import MODELS, decide_model
+from splitbrain.checkers.polygraph.verdicts import explain_decision
+from splitbrain.checkers.serial import verify_witness
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.core.verdicts.verdict import Anomaly
 from testkit.checkers import oracle_serial as oracle

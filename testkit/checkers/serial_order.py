@@ -2,8 +2,8 @@
 
 from collections.abc import Hashable, Sequence
 
-from splitbrain.checkers.serial.certificate import OrderStep, respects_time_order
-from splitbrain.checkers.serial.problem import external_effect
+from splitbrain.checkers.polygraph.certificate import OrderStep, respects_time_order
+from splitbrain.checkers.polygraph.problem import external_effect
 from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.harness.core.op import FAIL, OK
 

@@ -68,7 +68,7 @@ def test_slightly_late_history_is_serializable_without_a_complete_search(monkeyp
     recorded = delay_some(valid_history(1200, seed=3, clients=6), 0.02, 12, seed=1)
     strict = judge(recorded)
     assert strict.valid is False and all(type_.endswith("-realtime") for type_ in strict.counts)
-    monkeypatch.setattr("splitbrain.checkers.serial.checker.check_serial", None)  # not asked
+    monkeypatch.setattr("splitbrain.checkers.polygraph.verdicts.check_serial", None)  # not asked
     verdict = judge(recorded, "serializable")
     assert verdict.valid is True and "serializable" in verdict.holds and "strict-serializable" not in verdict.holds
     assert judge(recorded, "snapshot-isolation").valid is True

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.checkers.polygraph.certificate import OrderStep
+from splitbrain.checkers.polygraph.decide import MODELS, decide_model
+from splitbrain.checkers.polygraph.verdicts import check_serial
 from splitbrain.checkers.serial import Serial, verify_witness
-from splitbrain.checkers.serial.certificate import OrderStep
-from splitbrain.checkers.serial.checker import check_serial
-from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError

@@ -4,12 +4,13 @@ import random
 
 import pytest
 
-from splitbrain.checkers.serial import Serial, prune, verify_witness
-from splitbrain.checkers.serial.chains import Chains
-from splitbrain.checkers.serial.decide import decide_model
-from splitbrain.checkers.serial.event_graph import EventGraph, RequiredOrder
-from splitbrain.checkers.serial.problem import Problem
-from splitbrain.checkers.serial.prune import Closure, PrunedGraph
+from splitbrain.checkers.polygraph import prune
+from splitbrain.checkers.polygraph.chains import Chains
+from splitbrain.checkers.polygraph.decide import decide_model
+from splitbrain.checkers.polygraph.event_graph import EventGraph, RequiredOrder
+from splitbrain.checkers.polygraph.problem import Problem
+from splitbrain.checkers.polygraph.prune import Closure, PrunedGraph
+from splitbrain.checkers.serial import Serial, verify_witness
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.verdicts.verdict import Anomaly

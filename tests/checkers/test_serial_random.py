@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from splitbrain.checkers.serial.checker import check_serial
-from splitbrain.checkers.serial.decide import MODELS
+from splitbrain.checkers.polygraph.decide import MODELS
+from splitbrain.checkers.polygraph.verdicts import check_serial
 from splitbrain.checkers.transactions.txns import read_register_txns
 from testkit.checkers import oracle_serial as oracle
 from testkit.checkers.compare_serial import compare

@@ -42,7 +42,7 @@ _KERNELS_BY_CHECKER = {
     "linearizable": ("objects",),
     "list-append": ("list_append", "transactions", "txn_kernels"),
     "rw-register": ("rw_register", "transactions", "txn_kernels"),
-    "serial": ("rw_register", "transactions", "txn_kernels"),
+    "serial": ("rw_register", "transactions", "txn_kernels", "session_kernels"),
     "weak-isolation": ("weak_isolation", "transactions", "txn_kernels", "session_kernels"),
     **dict.fromkeys(("queue", "stack", "priority-queue", "set-object"), ("monitors", "text_kernels")),
 }

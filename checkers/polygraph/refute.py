@@ -14,14 +14,14 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.choices import ChainOrder, Choices, Committed, Overwritten, ReadFrom
-from splitbrain.checkers.serial.event_graph import HELPER, START_TO_COMMIT, EdgeReason, EventGraph
-from splitbrain.checkers.serial.guess import topological_order
-from splitbrain.checkers.serial.incremental_order import CERTAIN, OrderedGraph
-from splitbrain.checkers.serial.problem import Read
-from splitbrain.checkers.serial.prune import PrunedGraph
-from splitbrain.checkers.serial.solver import CycleClause, Solver
+from splitbrain.checkers.polygraph.chains import Chain
+from splitbrain.checkers.polygraph.choices import ChainOrder, Choices, Committed, Overwritten, ReadFrom
+from splitbrain.checkers.polygraph.event_graph import HELPER, START_TO_COMMIT, EdgeReason, EventGraph
+from splitbrain.checkers.polygraph.guess import topological_order
+from splitbrain.checkers.polygraph.incremental_order import CERTAIN, OrderedGraph
+from splitbrain.checkers.polygraph.problem import Read
+from splitbrain.checkers.polygraph.prune import PrunedGraph
+from splitbrain.checkers.polygraph.solver import CycleClause, Solver
 from splitbrain.checkers.transactions.edges import RW, WR
 
 MAX_DROP_ATTEMPTS, TRY_BUDGET = 200, 2_000  # attempts to drop a choice, and conflicts for each; beyond them a witness may not be minimal

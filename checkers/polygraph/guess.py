@@ -14,8 +14,8 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from heapq import heapify, heappop, heappush
 
-from splitbrain.checkers.serial.event_graph import HELPER, EventGraph
-from splitbrain.checkers.serial.problem import START
+from splitbrain.checkers.polygraph.event_graph import HELPER, EventGraph
+from splitbrain.checkers.polygraph.problem import START
 from splitbrain.checkers.transactions.txns import NEVER
 
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.event_graph import EventGraph
-from splitbrain.checkers.serial.incremental_order import OrderedGraph
-from splitbrain.checkers.serial.problem import START, Read
-from splitbrain.checkers.serial.solver import Solver, negated
+from splitbrain.checkers.polygraph.chains import Chain
+from splitbrain.checkers.polygraph.event_graph import EventGraph
+from splitbrain.checkers.polygraph.incremental_order import OrderedGraph
+from splitbrain.checkers.polygraph.problem import START, Read
+from splitbrain.checkers.polygraph.solver import Solver, negated
 
 
 class ChainOrder(NamedTuple):

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.problem import START, Problem
+from splitbrain.checkers.polygraph.problem import START, Problem
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 from splitbrain.harness.core.op import OK
 

@@ -22,8 +22,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.chains import Chain, Chains
-from splitbrain.checkers.serial.problem import START
+from splitbrain.checkers.polygraph.chains import Chain, Chains
+from splitbrain.checkers.polygraph.problem import START
 from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW, WR, WW
 from splitbrain.harness.core.op import OK
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.problem import START, Finding, Problem
+from splitbrain.checkers.polygraph.problem import START, Finding, Problem
 
 
 class Chain(NamedTuple):

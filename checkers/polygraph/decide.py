@@ -22,15 +22,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.serial.certificate import OrderError, OrderStep, execute_order
-from splitbrain.checkers.serial.chains import Chains
-from splitbrain.checkers.serial.choices import Choices, ReadFrom
-from splitbrain.checkers.serial.event_graph import HELPER, EventGraph, RequiredOrder
-from splitbrain.checkers.serial.guess import GreedyScheduler, estimate_times
-from splitbrain.checkers.serial.incremental_order import OrderedGraph
-from splitbrain.checkers.serial.problem import START, Finding, Problem
-from splitbrain.checkers.serial.prune import PrunedGraph
-from splitbrain.checkers.serial.refute import Refutation, refute_choices, refute_pruned
+from splitbrain.checkers.polygraph.certificate import OrderError, OrderStep, execute_order
+from splitbrain.checkers.polygraph.chains import Chains
+from splitbrain.checkers.polygraph.choices import Choices, ReadFrom
+from splitbrain.checkers.polygraph.event_graph import HELPER, EventGraph, RequiredOrder
+from splitbrain.checkers.polygraph.guess import GreedyScheduler, estimate_times
+from splitbrain.checkers.polygraph.incremental_order import OrderedGraph
+from splitbrain.checkers.polygraph.problem import START, Finding, Problem
+from splitbrain.checkers.polygraph.prune import PrunedGraph
+from splitbrain.checkers.polygraph.refute import Refutation, refute_choices, refute_pruned
 from splitbrain.checkers.transactions.txns import Txn
 
 DEFAULT_BUDGET = 20_000  # conflicts; the hardest recorded history needs less than a hundredth of this

@@ -21,9 +21,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.event_graph import EventGraph
-from splitbrain.checkers.serial.guess import topological_order
+from splitbrain.checkers.polygraph.chains import Chain
+from splitbrain.checkers.polygraph.event_graph import EventGraph
+from splitbrain.checkers.polygraph.guess import topological_order
 
 if TYPE_CHECKING:
     import numpy as np

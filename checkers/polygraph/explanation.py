@@ -12,11 +12,11 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.models import ruled_out, weakest
-from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.choices import ChainOrder, Committed, ReadFrom
-from splitbrain.checkers.serial.event_graph import FIRST_TXN
-from splitbrain.checkers.serial.problem import START, Finding
-from splitbrain.checkers.serial.refute import ConditionalCycle, Refutation, Step
+from splitbrain.checkers.polygraph.chains import Chain
+from splitbrain.checkers.polygraph.choices import ChainOrder, Committed, ReadFrom
+from splitbrain.checkers.polygraph.event_graph import FIRST_TXN
+from splitbrain.checkers.polygraph.problem import START, Finding
+from splitbrain.checkers.polygraph.refute import ConditionalCycle, Refutation, Step
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, REALTIME, RW, WR, WW
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, format_value, to_json_value
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 
-from splitbrain.checkers.serial.incremental_order import OrderedGraph
+from splitbrain.checkers.polygraph.incremental_order import OrderedGraph
 
 ACTIVITY_GROWTH = 1.05  # each conflict weighs this much more than the previous one
 MAX_ACTIVITY = 1e100  # larger activities are scaled down
