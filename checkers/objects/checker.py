@@ -110,6 +110,8 @@ class Linearizable:
             return Verdict.unknown(
                 "no-real-time", "the history records only the order within each session, so real-time order cannot be checked"
             )
+        if (verdict := self._check_as_transactions(history, context)) is not None:
+            return verdict
         found, suspects = _Found(), self._find_suspects(history)
         for batch in iter_key_batches(history) if suspects is None else [suspects.history]:
             self._check_objects(apply_nil_option(batch, self.nil), found)
@@ -147,10 +149,29 @@ class Linearizable:
             if violation is not None and len(found.explained) < MAX_EXPLAINED:
                 found.explained.append((_build_anomaly(key, violation, self.model, self.get_witness_settings()), operations))
 
-    def _find_suspects(self, history: History) -> Suspects | None:
-        """Return the locks or groups of registers that the arrays do not prove linearizable, or None if all objects must be searched."""
+    def _has_register_columns(self, history: History) -> bool:
+        """Return whether this is a multi-register with the default settings, whose transactions were read as columns."""
         is_plain = self.model_name == "multi-register" and not self.model.initial and (self.nil, self.keyed) == ("value", "auto")
-        if history.txns is not None and is_plain and use_kernels():
+        return history.txns is not None and is_plain and use_kernels()
+
+    def _check_as_transactions(self, history: History, context: CheckContext) -> Verdict | None:
+        """Return the verdict on a large multi-register if the shortcuts of the `serial` checker decide it. Its anomalies are theirs."""
+        if not self._has_register_columns(history) or resolve_object_model(context.expected) not in STRICT_MODELS:
+            return None
+        from splitbrain.checkers.objects.register_groups import check_as_transactions
+
+        if (verdict := check_as_transactions(history)) is None:
+            return None
+        if verdict.valid is True:
+            return Verdict(True, holds=["linearizable"], facts=verdict.facts)
+        for anomaly in verdict.anomalies:
+            anomaly.rules_out = list(RULED_OUT)
+        verdict.not_models = list(RULED_OUT)
+        return verdict
+
+    def _find_suspects(self, history: History) -> Suspects | None:
+        """Return the objects that the arrays do not prove linearizable, or None if all objects must be searched."""
+        if self._has_register_columns(history):
             from splitbrain.checkers.keyed_arrays import Suspects
             from splitbrain.checkers.objects.register_groups import count_ordered_groups, find_suspect_groups
 

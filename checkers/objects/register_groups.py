@@ -4,7 +4,7 @@ A *group* is a set of registers that transactions connect. Groups are separate o
 is the number of a pair (key, value). A crashed transaction is assumed to have happened exactly if a version of it was read, and then before
 the first such read returned. If values repeat, that is a guess; but any order that is found with it is legal.
 
-Nothing is refuted here. The complete search decides the groups for which no order is found.
+That search refutes nothing. The complete search decides the groups for which no order is found, unless `check_as_transactions` has.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from numpy.typing import NDArray
 from splitbrain.checkers.keyed_arrays import Suspects
 from splitbrain.checkers.objects.register_group_kernels import find_order, label_groups
 from splitbrain.checkers.rw_register.large import facts_if_serial
+from splitbrain.checkers.serial.checker import check_large
+from splitbrain.checkers.transactions.verdicts import STRICT_SERIALIZABLE
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.history.arrays.codes import NULL, number_codes
 from splitbrain.harness.history.arrays.field_kernels import TOKENS
 from splitbrain.harness.history.arrays.outline import KINDS
@@ -33,6 +36,22 @@ def count_ordered_groups(history: History) -> int | None:
     """Return the number of groups if the search of rw-register finds an order. It needs unique values, and is far quicker with them."""
     if (txns := history.txns) is None or not _are_plain_registers(txns) or facts_if_serial(history) is None:
         return None
+    return _count_groups(txns)
+
+
+def check_as_transactions(history: History) -> Verdict | None:
+    """Return the verdict of the `serial` checker's shortcuts for large histories, or None if they decide nothing.
+
+    A multi-register is linearizable exactly if its transactions are strictly serializable. The cost of finding a dependency cycle does not
+    grow exponentially with the number of clients, as that of the complete search does.
+    """
+    if (txns := history.txns) is None or not _are_plain_registers(txns) or (verdict := check_large(history, STRICT_SERIALIZABLE)) is None:
+        return None
+    verdict.facts = {"keys": 1, "objects": _count_groups(txns)}
+    return verdict
+
+
+def _count_groups(txns: TxnColumns) -> int:
     return len(np.unique(_label_groups(txns, np.flatnonzero(txns.outcome != KINDS[FAIL]))))
 
 

@@ -47,6 +47,8 @@ class Witnesses:
         Nothing is yielded if the checker has no verifier, as for findings that come from events or metrics.
         """
         family = _register_family(anomaly) if self.family in REGISTER_CHECKERS else self.family
+        if family == "objects" and "txns" in anomaly.witness:  # a large multi-register
+            family = "serial"
         verify = getattr(import_module(PACKAGE + family), "verify_witness", None)
         if verify is not None:
             of_keys = self.excerpts.of_keys(anomaly) if family in KEYED_CHECKERS else None

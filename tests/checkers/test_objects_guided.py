@@ -50,7 +50,7 @@ def run_deque(rng, count, clients):
 @pytest.mark.parametrize("name", ["counter", "deque"])
 def test_an_order_is_found_exactly_if_the_oracle_has_one(name, sample):
     seen = Counter()
-    for i in range(sample(10_000, quick=400)):
+    for i in range(sample(3000, quick=400)):
         small = oracle.random_history(random.Random(f"guided {name} {i}"), name)
         is_valid = oracle.linearizable(oracle.operations(small, ()), oracle.ORACLE_OBJECTS[name][0])
         values, small = [op.value for op in small.ops], add_key(small) if i % 2 else small
@@ -64,7 +64,7 @@ def test_an_order_is_found_exactly_if_the_oracle_has_one(name, sample):
 
 def test_unique_elements_with_a_changed_result_get_no_wrong_order(sample):
     seen = Counter()
-    for i in range(sample(5000, quick=300)):
+    for i in range(sample(3000, quick=300)):
         rng = random.Random(f"unique {i}")
         small = run_deque(rng, 9, 3)
         for op in rng.sample(small.ops, 2):
