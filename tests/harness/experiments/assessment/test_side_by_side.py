@@ -1,4 +1,4 @@
-"""Rows on several copies at once. The lanes are real processes; the copies and each run's outcome are imitated, and leave files."""
+"""Rows on several copies at once: who gets which row, and how the lanes end."""
 
 import contextlib
 import json
@@ -10,117 +10,20 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.clusters.docker.copies import lifecycle
-from splitbrain.harness.clusters.docker.copies.isolation.user_commands import export_variables
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.records.addressing import Addressing
-from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
-from splitbrain.harness.core.verdicts.verdict import Anomaly, AtEnd, Reason
-from splitbrain.harness.experiments import copy_series, single_run
-from splitbrain.harness.experiments.assessment import lane_leftovers, order, player, room, side_by_side
-from splitbrain.harness.run.preparation import addressing, facts
+from splitbrain.harness.experiments import copy_series
+from splitbrain.harness.experiments.assessment import order, player, room, side_by_side
+from splitbrain.harness.run.preparation import addressing
 from splitbrain.harness.store.assessment import Part
-from splitbrain.harness.store.results import Results
-from testkit.harness.decisions import add_rulings
-from tests.harness.experiments.assessment import imitated_assessment
+from tests.harness.experiments.assessment import imitated_assessment, imitated_lanes
 from tests.harness.experiments.assessment.imitated_assessment import ALONE, BROKEN, COPY, LOSS, ROWS, RUNNING, read_omissions, read_results
+from tests.harness.experiments.assessment.imitated_lanes import SECOND, THREE, await_condition, list_copies, list_runs, read_journal, record
 
-project = imitated_assessment.project
-GB, SECOND = 1 << 30, 10**9
-THREE = [*COPY, *ALONE, "--jobs", "3"]
-OVERLOAD = {"time": 9 * SECOND, "event": "overloaded", "since": 5 * SECOND, "lacks": "CPU"}
-STALL = {"time": 9 * SECOND, "event": "stalled", "since": 7 * SECOND}
-SETTLE = {"time": 4 * SECOND, "event": "phase", "phase": "settle"}
-CRASH = {"valid": False, "counts": {"unexpected-exit": 1}, "broken": ["unexpected-exit"]}
-STUCK = {**BROKEN, "anomalies": [Anomaly("not-recovered", "n1 never served again", witness={"line": "no base backup"})]}
-TOO_LONG = {"valid": False, "counts": {"outage-too-long": 1}, "broken": ["outage-too-long"]}
-
-
-def record(what, **fields):
-    with open("journal", "a") as file:
-        file.write(json.dumps({"what": what, **fields}) + "\n")
-
-
-def read_journal(what):
-    lines = Path("journal").read_text().splitlines() if Path("journal").exists() else []
-    return [entry for entry in map(json.loads, lines) if entry["what"] == what]
-
-
-def await_condition(is_met):
-    deadline = time.monotonic() + 30
-    while not is_met():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
-def list_runs(failure):
-    return [run for run in read_journal("run") if run["failure"] == failure]
-
-
-def list_copies():
-    return list(Path("copies").iterdir())
-
-
-@pytest.fixture
-def lanes(project, monkeypatch):
-    """In a lane, `first_try` gives a failure's outcome, `events` its events, and `during` is called in its run.
-
-    The second row lasts until `company` rows have begun, so that these overlap however slow the machine is.
-    """
-    project.first_try, project.events, project.during, project.company = {}, {}, {}, 3
-    project.start_twin, project.twin_devices = lambda: None, {"data": "loop"}
-    Path("copies").mkdir()
-    project.command = os.getpid()
-
-    @contextlib.contextmanager
-    def provide_copy(plan):
-        is_twin = os.getpid() != project.command
-        assert "COMPOSE_PROJECT_NAME" not in os.environ
-        disks = {"devices": project.twin_devices if is_twin else {"data": "loop"}}
-        copy = Copy(f"{os.getpid()}-{time.monotonic_ns()}", "sb-1", "cluster.yaml", disks=disks)
-        try:  # a lane whose copy would come too late is interrupted at any point
-            Path("copies", copy.id).touch()
-            record("copy", id=copy.id)
-            if is_twin:
-                project.start_twin()
-            with export_variables(copy.environment):
-                yield replace(plan, copy=copy)
-        finally:
-            Path("copies", copy.id).unlink(missing_ok=True)
-
-    def complete_run(run):
-        plan, is_in_lane = run.setup.plan, os.getpid() != project.command
-        folder = run.prepare(os.urandom(3).hex())
-        assert Path("copies", plan.copy.id).exists()
-        record("run", failure=plan.failure, copy=plan.copy.id, is_in_lane=is_in_lane, copies=len(list_copies()))
-        outcome, events = project.outcomes.get(plan.failure, {}), []
-        if is_in_lane:
-            outcome, events = project.first_try.get(plan.failure, outcome), project.events.get(plan.failure, [])
-            project.during.get(plan.failure, lambda: None)()
-            if plan.failure == ROWS[1]:
-                await_condition(lambda: len(read_journal("run")) >= project.company)
-        (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
-        if outcome is None:
-            return single_run.RunEnd(folder, None, 254)
-        results = add_rulings(replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome))
-        return single_run.RunEnd(folder, results, results.exit_code)
-
-    def remove_leftovers(pid, _started, unfinished):
-        for copy in Path("copies").glob(f"{pid}-*"):
-            record("orphan", unfinished=unfinished)
-            copy.unlink()
-
-    monkeypatch.setattr(facts, "provide_copy", provide_copy)
-    monkeypatch.setattr(single_run, "complete_run", complete_run)
-    monkeypatch.setattr(lifecycle, "remove_copy_quietly", lambda copy: Path("copies", copy.id).unlink())
-    monkeypatch.setattr(lane_leftovers, "remove_leftovers", remove_leftovers)
-    monkeypatch.setattr(side_by_side, "TICK_S", 0.02)
-    yield project
-    assert not list_copies()
+project, lanes = imitated_assessment.project, imitated_lanes.lanes
+GB = 1 << 30
 
 
 @pytest.fixture
@@ -171,27 +74,6 @@ def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes,
         assert [run["failure"] for run in read_journal("run") if run["copy"] == first] == ROWS[:2]
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize(
-    ("first_try", "events"),
-    [
-        (BROKEN, [OVERLOAD]),
-        pytest.param(BROKEN, [SETTLE, OVERLOAD], marks=pytest.mark.costly),
-        (BROKEN, [STALL]),
-        (TOO_LONG, []),
-        (None, []),
-        ({}, [OVERLOAD]),
-    ],
-)
-def test_a_figure_or_a_timeout_counts_only_as_played_alone(lanes, first_try, events):
-    lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": events}
-    assert main(["run", *THREE]) == 0
-    _, again = list_runs("primary-kill")
-    assert (again["is_in_lane"], again["copies"]) == (False, 1)
-    assert [row["valid"] for row in read_results()["assessment"]] == [True] * len(ROWS)
-    assert any("set aside" in note for note in read_results()["notes"]) == (first_try is not None)
-
-
 def outlast_others():
     """Wait until the other lane has been told that there is no further row for it."""
     await_condition(lambda: read_journal("dismissal"))
@@ -233,85 +115,6 @@ def test_a_new_address_gets_another_copy_if_the_power_cut_has_broken_its_own(lan
 @pytest.mark.parametrize(("service", "is_sequel"), [("db", True), ("queue", False)])
 def test_a_new_address_follows_only_the_power_cut_of_its_own_service(service, is_sequel):
     assert order.is_sequel(Part(service, "new-address", ""), Part("db", "power-cut", "")) == is_sequel
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(("bound", "code", "runs"), [("max_outage = 1", 0, 2), ("max_count = 1", 1, 1)])
-def test_load_can_excuse_the_outage_of_an_accepted_loss_but_not_its_size(lanes, bound, code, runs):
-    Path("accepted.toml").write_text(f'accept."lost-write: primary-kill in shop_n" = {{ reason = "known", {bound} }}')
-    lanes.first_try = {"primary-kill": LOSS}
-    assert (main(["run", *THREE, "--accept", "accepted.toml"]), len(list_runs("primary-kill"))) == (code, runs)
-
-
-@pytest.mark.costly
-def test_a_finding_that_recurs_alone_stands(lanes):
-    lanes.outcomes, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": [OVERLOAD]}
-    assert main(["run", *THREE]) == 1
-    assert len(list_runs("primary-kill")) == 2
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(
-    "first_try",
-    [
-        pytest.param(LOSS, marks=pytest.mark.costly),
-        {**LOSS, "reasons": [Reason(LOSS_NOT_ACCEPTED, "it exceeds --max-loss")]},
-        CRASH,
-        STUCK,
-        {"valid": False, "counts": {"nonlinearizable": 1}, "broken": ["nonlinearizable"]},
-    ],
-)
-def test_what_load_cannot_explain_stands_without_a_second_try(lanes, first_try):
-    lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": [OVERLOAD]}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 1)
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(
-    ("second_try", "broken"), [({}, {"unexpected-exit"}), pytest.param(LOSS, {"unexpected-exit", "lost-write"}, marks=pytest.mark.costly)]
-)
-def test_a_crash_stands_in_a_row_that_is_played_again_for_its_timeout(lanes, capfd, second_try, broken):
-    lanes.first_try = {"primary-kill": {"valid": False, "broken": ["unexpected-exit", "not-recovered"]}}
-    lanes.events, lanes.outcomes = {"primary-kill": [OVERLOAD]}, {"primary-kill": second_try}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 2)
-    assert set(read_results()["broken"]) == broken
-    printed = capfd.readouterr()
-    assert "crashes in 1 of 6 failures" in " ".join(printed.out.split()) or second_try
-    assert "(first try)" in printed.out and "(first try): invalid" in printed.err
-
-
-@pytest.mark.costly
-def test_a_timeout_without_an_overload_stands_beside_an_excused_figure(lanes):
-    lanes.first_try = {"primary-kill": {"valid": False, "broken": ["outage-too-long", "not-recovered"]}}
-    assert (main(["run", *THREE]), read_results()["broken"]) == (1, ["not-recovered"])
-
-
-@pytest.mark.parametrize(
-    "end_lane", [pytest.param(lambda: os.kill(os.getpid(), signal.SIGKILL), marks=pytest.mark.costly), lambda: 1 / 0], ids=["killed", "bug"]
-)
-def test_what_the_run_of_a_dead_lane_has_seen_stands(lanes, monkeypatch, end_lane):
-    monkeypatch.setattr(side_by_side, "check_path", lambda path, _: add_rulings(Results(1, str(path), **CRASH)))
-    lanes.during = {"primary-kill": end_lane}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 2)
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(("since_s", "until_s", "runs"), [(20, 24, 1), (20, 32, 2), (8, 12, 2)], ids=["short", "long", "in the failure"])
-def test_a_failed_wait_for_recovery_is_repeated_only_if_an_overload_can_explain_it(lanes, since_s, until_s, runs):
-    wait = [
-        {"time": 10 * SECOND, "event": "phase", "phase": "recover"},
-        OVERLOAD | {"since": since_s * SECOND, "time": until_s * SECOND},
-        {"time": 40 * SECOND, "event": "not-recovered", "node": "n1", "waited_s": 30, "says": "n1 did not recover"},
-        SETTLE | {"time": 41 * SECOND},
-    ]
-    lanes.first_try, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": wait}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (int(runs == 1), runs)
-
-
-@pytest.mark.costly
-def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
-    lanes.events = {"primary-kill": [SETTLE, OVERLOAD]}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 1)
 
 
 @pytest.mark.costly
@@ -445,23 +248,6 @@ def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monke
     monkeypatch.setattr(copy_series, "is_engine_measurable", lambda: is_measurable)
     assert main(["run", *COPY, *ALONE]) == 0
     assert len(read_journal("copy")) == (2 if is_measurable else 1)
-
-
-@pytest.mark.costly
-def test_a_row_that_overloads_the_machine_beside_an_idle_copy_is_not_played_again(lanes, monkeypatch):
-    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.95))
-    lanes.applicable.add("reboot")  # the other copy is kept for it
-    lanes.company, lanes.events = 0, {"power-cut": [OVERLOAD]}
-    assert main(["run", *COPY, *ALONE]) == 0
-    assert [(run["is_in_lane"], run["copies"]) for run in list_runs("power-cut")] == [(True, 2)]
-
-
-@pytest.mark.costly
-def test_an_idle_copy_may_have_overloaded_a_row_that_restarts_little(lanes, monkeypatch):
-    monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.95))
-    lanes.company, lanes.events = 0, {ROWS[2]: [OVERLOAD]}
-    assert main(["run", *COPY, *ALONE]) == 0
-    assert [run["is_in_lane"] for run in list_runs(ROWS[2])] == [True, False]
 
 
 @pytest.mark.parametrize(("is_playing", "fitting"), [(True, ["clock-step"]), (False, [])])
