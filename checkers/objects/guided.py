@@ -99,7 +99,7 @@ def _describe_deques(keyed: KeyedActs, model: Model) -> _Steps:
     is_peek, has_element = _select(keyed, model, *Deque.peeks) | found_nothing, is_push | (has_result & ~found_nothing)
     rows[:, KIND] = np.select([is_push, is_peek], [kernels.PUSH, kernels.PEEK], kernels.POP)
     rows[:, END] = np.where(_select(keyed, model, "push_front", "pop_front", "peek_front"), kernels.FRONT, kernels.BACK)
-    rows[:, OPERAND] = element
+    rows[:, OPERAND] = np.where(is_push, element, 0)
     rows[:, EXPECTED] = np.select([found_nothing, has_result], [kernels.EMPTY, element], kernels.ANYTHING)
     item = number_pairs(keyed.key, element)
     _link_pops(rows, item, np.flatnonzero(is_push & ~acts.failed), np.flatnonzero(has_result & ~is_peek))

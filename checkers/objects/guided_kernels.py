@@ -56,33 +56,50 @@ def _is_legal(ops, op, level, items):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _blocks(ops, outer, inner, end, first_crashed_pop):  # type: ignore[no-untyped-def]
-    """Return whether one element, which lies between another and this end, cannot leave before that one is popped there."""
-    if ops[inner, POP_END] != end or ops[outer, POP_END] == UNSURE:
+def _has_crashed_pops(ops, wanted, end, before, optional, is_applied):  # type: ignore[no-untyped-def]
+    """Return whether `wanted` unused crashed pops at this end are among the latest optional operations invoked before a position."""
+    invoked = optional + np.searchsorted(ops[optional:, CALL], before)
+    for crashed in range(max(optional, invoked - MAX_OPTIONAL), invoked):
+        if ops[crashed, KIND] == POP and ops[crashed, END] == end and not is_applied[crashed]:
+            wanted -= 1
+    return wanted <= 0
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _blocks(ops, outer, inner, end):  # type: ignore[no-untyped-def]
+    """Return whether one element, which lies between another and this end, is popped too late for that one to be popped there."""
+    if ops[inner, POP_END] != end or ops[outer, POP_END] >= NOT_POPPED:
         return False
-    if ops[outer, POP_END] == NOT_POPPED:
-        return first_crashed_pop[end] > ops[inner, POP_RET]
     return ops[outer, POP_END] != end or ops[outer, POP_CALL] > ops[inner, POP_RET]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _is_promising(ops, op, level, items, first_crashed_pop):  # type: ignore[no-untyped-def]
+def _is_promising(ops, op, level, items, optional, is_applied):  # type: ignore[no-untyped-def]
     """Return False if the operation would make a later pop impossible, or is a crashed pop that finds nothing to remove."""
     end, size = ops[op, END], level[LAST] + 1 - level[FIRST]
     if ops[op, KIND] == POP and ops[op, EXPECTED] == ANYTHING:
         return size > 0 and ops[items[level[FIRST if end == FRONT else LAST]], POP_END] >= NOT_POPPED
-    if ops[op, KIND] == PUSH:
-        for distance in range(min(size, MAX_NEIGHBORS)):
-            other = items[level[FIRST] + distance if end == FRONT else level[LAST] - distance]
-            if _blocks(ops, op, other, end, first_crashed_pop) or _blocks(ops, other, op, FRONT + BACK - end, first_crashed_pop):
-                return False
-    return True
+    if ops[op, KIND] != PUSH:
+        return True
+    # Each element that is never popped needs a crashed pop if it is in another's way.
+    opposite, is_unpopped, unpopped = FRONT + BACK - end, ops[op, POP_END] == NOT_POPPED, np.int64(0)
+    for distance in range(min(size, MAX_NEIGHBORS)):
+        other = items[level[FIRST] + distance if end == FRONT else level[LAST] - distance]
+        if _blocks(ops, op, other, end) or _blocks(ops, other, op, opposite):
+            return False
+        unpopped += ops[other, POP_END] == NOT_POPPED
+        is_in_the_way = is_unpopped and ops[other, POP_END] == end
+        if is_in_the_way and not _has_crashed_pops(ops, unpopped + 1, end, ops[other, POP_RET], optional, is_applied):
+            return False
+    return ops[op, POP_END] != opposite or _has_crashed_pops(ops, unpopped, opposite, ops[op, POP_RET], optional, is_applied)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _apply(ops, op, level, after, items):  # type: ignore[no-untyped-def]
     """Write the state after a legal operation into the level `after`."""
-    after[COUNT], after[FIRST], after[LAST], after[HASH] = level[COUNT], level[FIRST], level[LAST], level[HASH] ^ _mix(op)
+    # Equal optional operations can stand in for each other, so they have the same hash.
+    identity = op if ops[op, RET] != NEVER else _mix(_mix(ops[op, OPERAND]) + 2 * ops[op, KIND] + ops[op, END])
+    after[COUNT], after[FIRST], after[LAST], after[HASH] = level[COUNT], level[FIRST], level[LAST], level[HASH] + _mix(identity)
     side, outwards = (FIRST, -1) if ops[op, END] == FRONT else (LAST, 1)
     if ops[op, KIND] == ADD:
         after[COUNT] += ops[op, OPERAND]
@@ -98,7 +115,7 @@ def _apply(ops, op, level, after, items):  # type: ignore[no-untyped-def]
         return
     # Elements that are never popped count as equal, so that their orders are not all tried.
     if ops[items[place], POP_END] != NOT_POPPED:
-        after[HASH] ^= _mix(_mix(ops[items[place], OPERAND]) + place)
+        after[HASH] += (1 if ops[op, KIND] == PUSH else -1) * _mix(_mix(ops[items[place], OPERAND]) + place)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -109,7 +126,7 @@ def _restore_item(ops, op, level, items):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _choose(ops, level, items, following, optional, is_applied, first_crashed_pop):  # type: ignore[no-untyped-def]
+def _choose(ops, level, items, following, optional, is_applied):  # type: ignore[no-untyped-def]
     """Return the operation to try after level[CHOSEN], or -1. `following` links the required ones that are left, from its last entry."""
     tried = level[CHOSEN]
     tried_ret, best, deadline = -1 if tried < 0 else ops[tried, RET], np.int64(-1), NEVER
@@ -120,14 +137,14 @@ def _choose(ops, level, items, following, optional, is_applied, first_crashed_po
             if ops[op, KIND] == PEEK or (ops[op, KIND] == ADD and ops[op, OPERAND] == 0):
                 level[IS_FORCED] = True
                 return op
-            if (best < 0 or ops[op, RET] < ops[best, RET]) and _is_promising(ops, op, level, items, first_crashed_pop):
+            if (best < 0 or ops[op, RET] < ops[best, RET]) and _is_promising(ops, op, level, items, optional, is_applied):
                 best = op
         op = following[op]
     if best >= 0:
         return best
     invoked = optional + np.searchsorted(ops[optional:, CALL], deadline)
     for crashed in range((tried if tried >= optional else invoked) - 1, max(optional, invoked - MAX_OPTIONAL) - 1, -1):
-        if not is_applied[crashed] and _is_promising(ops, crashed, level, items, first_crashed_pop):
+        if not is_applied[crashed] and _is_promising(ops, crashed, level, items, optional, is_applied):
             return crashed
     return best
 
@@ -137,10 +154,7 @@ def _find_order(ops, optional, initial, salt, visited):  # type: ignore[no-untyp
     """Return whether an order of one object's operations is found. Those from row `optional` on need not take effect."""
     size = len(ops)
     levels, items = np.zeros((size + 1, IS_FORCED + 1), np.int64), np.zeros(2 * size + 2, np.int64)
-    is_applied, first_crashed_pop = np.zeros(size, np.bool_), np.full(2, NEVER, np.int64)
-    for crashed in ops[optional:]:
-        if crashed[KIND] == POP:
-            first_crashed_pop[crashed[END]] = min(first_crashed_pop[crashed[END]], crashed[CALL])
+    is_applied = np.zeros(size, np.bool_)
     following, preceding = np.arange(1, optional + 2), np.arange(-1, optional)
     following[-1] = 0
     levels[0, COUNT], levels[0, FIRST], levels[0, LAST], levels[0, HASH], levels[0, CHOSEN] = initial, size + 1, size, _mix(~salt), -1
@@ -155,7 +169,7 @@ def _find_order(ops, optional, initial, salt, visited):  # type: ignore[no-untyp
             if tried < optional:
                 following[preceding[tried]] = preceding[following[tried]] = tried
                 required += 1
-        op = -1 if level[IS_FORCED] else _choose(ops, level, items, following, optional, is_applied, first_crashed_pop)
+        op = -1 if level[IS_FORCED] else _choose(ops, level, items, following, optional, is_applied)
         if op < 0:
             depth -= 1
             continue
