@@ -63,14 +63,14 @@ def format_sizes() -> Iterator[str]:
     for row in sorted(rows, key=itemgetter("size")):
         if row["miss"]:
             first_misses.setdefault((row["history"], row["verdict"]), row)
-    yield ""
-    misses = ((f"`{history}`", verdict, f"{row['size']:,}", row["miss"]) for (history, verdict), row in sorted(first_misses.items()))
-    yield from format_table("miss | history | first at | result", misses)
+    if first_misses:
+        misses = ((f"`{history}`", verdict, f"{row['size']:,}", row["miss"]) for (history, verdict), row in sorted(first_misses.items()))
+        yield from ("", *format_table("miss | history | first at | result", misses))
     histories = {(case.name, verdict) for case in select_cases(()) for verdict in VERDICTS}
     lacking = {size: histories - {(row["history"], row["verdict"]) for row in rows if row["size"] == size} for size in SIZES}
     if gaps := [f"{len(left)} at {size:,} operations" for size, left in lacking.items() if left]:
         yield from ("", f"Of the {len(histories)} histories, these were not measured: {'; '.join(gaps)}.")
-    yield from format_source("./dev bench sizes --rotate --jobs 2", "sizes", rows)
+    yield from format_source("./dev bench sizes --rotate", "sizes", rows)
 
 
 def format_workload_speed() -> Iterator[str]:
