@@ -68,13 +68,17 @@ def _get_quoted_ops(history: History, anomaly: Anomaly) -> list[Op]:
 
 def suggest_initial_values(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
     """Yield other initial values that might explain the anomalies of an object with several registers."""
-    candidates = {
-        str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _find_initial_candidates(history, verdict.anomalies)
-    }
-    if candidates:
-        start = {**(initial or {}), **candidates}
+    if pairs := _find_initial_candidates(history, verdict.anomalies):
+        start = {**(initial or {}), **{str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in pairs}}
         hint = f"assumes that every register starts as null; if they start as {_to_json(start)}: {format_option('initial', start)}"
-        yield Otherwise({"initial": start}, hint)
+        bears_on = [anomaly for anomaly in verdict.anomalies if not _list_quoted_reads(history, anomaly).isdisjoint(pairs)]
+        yield Otherwise({"initial": start}, hint, bears_on=bears_on)
+
+
+def _list_quoted_reads(history: History, anomaly: Anomaly) -> set[tuple[str, str]]:
+    """Return the (key, value) pairs, as JSON, that the anomaly's ops have read."""
+    mops = (mop for op in _get_quoted_ops(history, anomaly) if op.type == OK for mop in _iter_micro_ops(op, anomaly.key))
+    return {(key, value) for f, key, value in mops if f == "r"}
 
 
 def _find_initial_candidates(
@@ -279,8 +283,7 @@ def _rests_on_read(history: History, text: str, anomaly: Anomaly) -> bool:
         return _to_json(anomaly.witness["value"]) == text
     keys = [anomaly.key, *(edge.get(name) for edge in anomaly.witness.get("edges", ()) for name in ("key", "seen"))]
     key_texts = {_to_json(key) for key in keys if key is not None}
-    mops = (mop for op in _get_quoted_ops(history, anomaly) if op.type == OK for mop in _iter_micro_ops(op, anomaly.key))
-    read_from = {key for f, key, value in mops if f == "r" and value == text}
+    read_from = {key for key, value in _list_quoted_reads(history, anomaly) if value == text}
     return bool(read_from & key_texts if key_texts else read_from)
 
 

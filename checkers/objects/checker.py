@@ -155,7 +155,10 @@ class Linearizable:
         return history.txns is not None and is_plain and use_kernels()
 
     def _check_as_transactions(self, history: History, context: CheckContext) -> Verdict | None:
-        """Return the verdict on a large multi-register if the shortcuts of the `serial` checker decide it. Its anomalies are theirs."""
+        """Return the verdict on a large multi-register if the shortcuts of the `serial` checker decide it.
+
+        Each anomaly has their witness, and their type as its `kind`.
+        """
         if not self._has_register_columns(history) or resolve_object_model(context.expected) not in STRICT_MODELS:
             return None
         from splitbrain.checkers.objects.register_groups import check_as_transactions
@@ -165,7 +168,10 @@ class Linearizable:
         if verdict.valid is True:
             return Verdict(True, holds=["linearizable"], facts=verdict.facts)
         for anomaly in verdict.anomalies:
+            anomaly.kind = anomaly.type
+            anomaly.type = "nonlinearizable"
             anomaly.rules_out = list(RULED_OUT)
+        verdict.counts = {"nonlinearizable": sum(verdict.counts.values())}
         verdict.not_models = list(RULED_OUT)
         return verdict
 
@@ -183,8 +189,9 @@ class Linearizable:
         from splitbrain.checkers.objects.cells import find_suspect_locks
         from splitbrain.checkers.objects.guided import find_suspect_objects
 
-        locks = find_suspect_locks(history, self.model)
-        return find_suspect_objects(history, self.model) if locks is None and self.keyed == "auto" else locks
+        if (locks := find_suspect_locks(history, self.model)) is not None:
+            return locks
+        return find_suspect_objects(history, self.model) if self.keyed == "auto" else None
 
     def _explain_as_lock(self, anomaly: Anomaly, object_ops: Sequence[Operation], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""

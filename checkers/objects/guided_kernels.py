@@ -178,7 +178,7 @@ def _find_order(ops, optional, initial, salt, visited):  # type: ignore[no-untyp
         if op < optional:
             following[preceding[op]], preceding[following[op]] = following[op], preceding[op]
             required -= 1
-        entry = (after[HASH] >> 64 - VISITED_BITS) & (len(visited) - 1)
+        entry = (after[HASH] >> (64 - VISITED_BITS)) & (len(visited) - 1)
         if visited[entry] != after[HASH]:
             visited[entry], after[CHOSEN], after[IS_FORCED], depth = after[HASH], -1, False, depth + 1
             if depth > furthest:

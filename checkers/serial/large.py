@@ -19,7 +19,7 @@ from splitbrain.checkers.rw_register.arrays import RegisterArrays, build_problem
 from splitbrain.checkers.rw_register.large import OrderAttempt, find_array_anomalies, try_serial_order
 from splitbrain.checkers.serial.excerpt import ExcerptSearch, Refuted
 from splitbrain.checkers.serial.session_order import search_session_order
-from splitbrain.checkers.transactions.initial_value import InitialValueOption, replace_initial_in_columns
+from splitbrain.checkers.transactions.initial_value import replace_initial_in_columns, replace_initial_in_txns
 from splitbrain.checkers.transactions.txns import Txn, read_register_txns
 from splitbrain.checkers.weak_isolation.checker import build_level_verdict
 from splitbrain.checkers.weak_isolation.fast import check_session_columns
@@ -38,8 +38,7 @@ class LargeHistory(ABC):
     """A history in columns. In `arrays`, the initial value is replaced by null."""
 
     def __init__(self, history: History, arrays: RegisterArrays, initial: Any) -> None:
-        self.history, self.arrays, self.option = history, arrays, InitialValueOption()
-        self.option.initial = initial
+        self.history, self.arrays, self.initial = history, arrays, initial
 
     @abstractmethod
     def has_order(self) -> bool:
@@ -65,7 +64,7 @@ class LargeHistory(ABC):
         return {"txns": total, "ok": ok, "fail": fail, "info": total - ok - fail, "keys": self.arrays.key_count}
 
     def _read_txns(self, numbers: Ints) -> list[Txn]:
-        return self.option.replace_initial(read_register_txns(self._decode(numbers)))
+        return replace_initial_in_txns(read_register_txns(self._decode(numbers)), self.initial)
 
 
 def read_large_history(history: History, initial: Any) -> LargeHistory | None:
@@ -90,7 +89,9 @@ class _Timed(LargeHistory):
 
     def __init__(self, history: History, columns: TxnColumns, initial: Any) -> None:
         super().__init__(history, RegisterArrays.from_columns(columns), initial)
-        self.columns, self.attempt, self.only_columns = columns, OrderAttempt(), History([])
+        self.columns = columns
+        self.attempt = OrderAttempt()
+        self.only_columns = History([])  # as the rules of `rw-register` take them
         self.only_columns.txns = columns
 
     def has_order(self) -> bool:

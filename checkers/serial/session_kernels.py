@@ -142,7 +142,7 @@ def find_order(graph, locking, rank, session, heads, session_end, order, furthes
             continue
         tried_rank[length] = rank[txn] if rank[txn] else NONE_LEFT
         new_hash = prefix_hash ^ _mix(txn)
-        entry = (new_hash >> 64 - VISITED_BITS) & (len(visited) - 1)
+        entry = (new_hash >> (64 - VISITED_BITS)) & (len(visited) - 1)
         if visited[entry] == new_hash:
             continue
         visited[entry], stamp = new_hash, stamp + 2

@@ -21,11 +21,12 @@ from splitbrain.checkers.serial.clock_kernels import find_forced_edges
 
 MAX_ROUNDS = 12
 MAX_CLOCK_ENTRIES = 50_000_000  # transactions times sessions (200 MB)
+MAX_RIVALS = 100
 MAX_EDGES_PER_TXN = 3  # that one round adds, on average
 
 
 class SessionSearch(NamedTuple):
-    """Whether an order was found and, if not, the next transaction of each session where the search got furthest."""
+    """Whether an order was found and, if not, some `rivals`, or else each session's next transaction where the search got furthest."""
 
     has_order: bool
     stuck: Ints
@@ -37,20 +38,27 @@ def search_session_order(problem: OrderProblem, session: Ints, *, has_first_txn:
     All transactions have committed, and those of a session are adjacent. `problem` must not order any by real time.
     """
     is_head = np.append(True, session[1:] != session[:-1])
-    heads, session_number = np.flatnonzero(is_head), np.cumsum(is_head) - 1
-    session_end, graph = np.append(heads[1:], len(session)), _Graph(problem, is_head, has_first_txn)
-    order, can_prune = np.empty(len(session), np.int64), len(session) * len(heads) <= MAX_CLOCK_ENTRIES
+    graph = _Graph(problem, is_head, has_first_txn)
+    if len(graph.rivals):
+        return SessionSearch(False, graph.rivals[:MAX_RIVALS])
+    heads = np.flatnonzero(is_head)
+    session_end = np.append(heads[1:], len(session))
+    session_number = np.cumsum(is_head) - 1
+    order = np.empty(len(session), np.int64)
+    can_prune = len(session) * len(heads) <= MAX_CLOCK_ENTRIES
     for round_number in range(MAX_ROUNDS):
-        stuck, depth = heads.copy(), np.zeros(len(session), np.int64)
+        stuck = heads.copy()
+        depth = np.zeros(len(session), np.int64)
         if not kernels.fill_depths(graph.edges, stuck, session_end, depth):
             break
+        if 0 < round_number < MAX_ROUNDS - 1 and graph.add_forced_edges(depth, session_number):
+            continue
         # Search at once, which is enough if keys are rewritten often, and again when the forced orders have been added.
-        is_pruned = round_number == MAX_ROUNDS - 1 or (round_number > 0 and not graph.add_forced_edges(depth, session_number))
-        if round_number == 0 or is_pruned:
-            stuck, rank = heads.copy(), graph.rank_by_release(depth)
-            if kernels.find_order(*graph.copy_for_search(), rank, session_number, heads.copy(), session_end, order, stuck):
-                return SessionSearch(_is_valid(problem, order, is_head, has_first_txn), heads[:0])
-        if is_pruned or not can_prune:
+        stuck = heads.copy()
+        rank = graph.rank_by_release(depth)
+        if kernels.find_order(*graph.copy_for_search(), rank, session_number, heads.copy(), session_end, order, stuck):
+            return SessionSearch(_is_valid(problem, order, is_head, has_first_txn), heads[:0])
+        if round_number > 0 or not can_prune:
             break
     return SessionSearch(False, stuck[stuck < session_end])
 
@@ -70,7 +78,7 @@ class _Graph:
     """The kernels' `graph` (here `edges`) and `locking`.
 
     After the transactions and the locks, there is a node for each version. That of a chain's representative has its holders as
-    predecessors, and a lock borrows this range.
+    predecessors, and a lock borrows this range. `rivals` are pairs of transactions that update one version, which no order explains.
     """
 
     def __init__(self, problem: OrderProblem, is_head: Ints, has_first_txn: bool) -> None:
@@ -82,8 +90,12 @@ class _Graph:
         is_update, is_blind = np.isin(read_slots, write_slots), ~np.isin(write_slots, read_slots)
         updater = np.full(len(problem.key), -1)
         updater[read[is_update]] = reader[is_update]
-        precedes_update, reads_last, writes_last = (updater[read] >= 0) & ~is_update, updater[read] < 0, updater[written] < 0
-        followers, has_writer = np.flatnonzero(~is_head), problem.writer[read] >= 0
+        is_displaced = is_update & (updater[read] != reader)
+        self.rivals = np.column_stack((reader[is_displaced], updater[read[is_displaced]])).ravel()
+        precedes_update = (updater[read] >= 0) & ~is_update
+        reads_last, writes_last = updater[read] < 0, updater[written] < 0
+        followers = np.flatnonzero(~is_head)
+        has_writer = problem.writer[read] >= 0
         later_heads = np.flatnonzero(is_head)[1:] if has_first_txn else followers[:0]
         locker, lock = writer[is_blind], self.txn_count + problem.key[written[is_blind]]
         pairs = (  # (nodes, their predecessors)

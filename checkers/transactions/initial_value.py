@@ -40,10 +40,7 @@ class InitialValueOption:
 
     def replace_initial(self, txns: Sequence[Txn]) -> list[Txn]:
         """Return the transactions with the initial value replaced by null."""
-        if self.initial is None:
-            return list(txns)
-        initial_value = to_hashable(self.initial)
-        return [txn._replace(mops=tuple(m._replace(value=None) if m.value == initial_value else m for m in txn.mops)) for txn in txns]
+        return replace_initial_in_txns(txns, self.initial)
 
     def add_initial_note(self, verdict: Verdict) -> Verdict:
         """Add a note to each anomaly's message that null also stands for the initial value, and return the verdict."""
@@ -51,6 +48,14 @@ class InitialValueOption:
             for anomaly in verdict.anomalies:
                 anomaly.message += f" (Here null also stands for {self.initial!r}, the initial value of every key.)"
         return verdict
+
+
+def replace_initial_in_txns(txns: Sequence[Txn], initial: Any) -> list[Txn]:
+    """Return the transactions with the initial value replaced by null."""
+    if initial is None:
+        return list(txns)
+    initial_value = to_hashable(initial)
+    return [txn._replace(mops=tuple(m._replace(value=None) if m.value == initial_value else m for m in txn.mops)) for txn in txns]
 
 
 def replace_initial_in_columns(columns: TxnColumns, initial: int) -> TxnColumns:

@@ -49,6 +49,7 @@ class Witnesses:
         family = _register_family(anomaly) if self.family in REGISTER_CHECKERS else self.family
         if family == "objects" and "txns" in anomaly.witness:  # a large multi-register
             family = "serial"
+            anomaly = msgspec.structs.replace(anomaly, type=anomaly.kind or "")
         verify = getattr(import_module(PACKAGE + family), "verify_witness", None)
         if verify is not None:
             of_keys = self.excerpts.of_keys(anomaly) if family in KEYED_CHECKERS else None

@@ -41,11 +41,23 @@ class MultiRegister(Model):
         if initial is not None and not isinstance(initial, dict):
             raise UsageError(f"initial = {initial!r}", way_out='give an object of keys and values: {"x": 0}')
         self.initial = frozenset((freeze(key), freeze(value)) for key, value in (initial or {}).items() if value is not None)
+        self._initial_keys = {key for key, _ in self.initial}
         self.effects: dict[Act, Effect] = {}
 
     def admit(self, act: Act, where: str) -> None:
         """Require one of the formats in the module's docstring."""
-        self.effects[act] = _compute_effect(act, where)
+        self.effects[act] = self._use_initial_names(_compute_effect(act, where))
+
+    def _use_initial_names(self, effect: Effect) -> Effect:
+        """Return the effect with its integer keys spelled as in `initial`. The names in a JSON object are strings."""
+        names = {key: str(key) for key in effect.keys if type(key) is int and str(key) in self._initial_keys}
+        if not names:
+            return effect
+        return effect._replace(
+            reads={names.get(key, key): value for key, value in effect.reads.items()},
+            writes={names.get(key, key): value for key, value in effect.writes.items()},
+            keys=frozenset(names.get(key, key) for key in effect.keys),
+        )
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the state after the act's writes, or nothing if its reads contradict the state."""
@@ -58,7 +70,7 @@ class MultiRegister(Model):
     def _get_effect(self, act: Act) -> Effect:
         effect = self.effects.get(act)
         if effect is None:
-            effect = self.effects[act] = _compute_effect(act, "op")
+            effect = self.effects[act] = self._use_initial_names(_compute_effect(act, "op"))
         return effect
 
     def reads(self, act: Act) -> bool:
