@@ -83,9 +83,9 @@ async def inspect_application(
     services, links = map_services(project.seen, systems, await asyncio.to_thread(project.read_calls))
     probed = [each for each in services if send_requests and _may_speak_http(each, services, links)]
     found = await asyncio.gather(*(_probe_service(project, each, services, openapi) for each in probed))
-    # Read the connections again: the requests have made a proxy connect to what is behind it.
-    classified, links = map_services(project.seen, systems, await asyncio.to_thread(project.read_calls))
-    services = [next((each for each in probed if each.name == service.name), service) for service in classified]
+    if probed:  # the requests have made a proxy connect to what is behind it
+        classified, links = map_services(project.seen, systems, await asyncio.to_thread(project.read_calls))
+        services = [next((each for each in probed if each.name == service.name), service) for service in classified]
     apis = {service.name: api for service, api in zip(probed, found, strict=True) if api is not None}
     entry = choose_entry(services, links)
     entry_api = apis[entry.name] if entry else None
