@@ -42,13 +42,17 @@ class Compose:
     @functools.cached_property
     def is_legacy(self) -> bool:
         """True for Compose 1."""
-        return len(self.program) == 1 and self.run(["version", "--short"]).stdout.startswith("1.")
+        return len(self.program) == 1 and self._release.startswith("1.")
 
     @functools.cached_property
     def version(self) -> tuple[int, ...]:
         """The numbers of its release. A build from source may have none."""
-        release = re.search(r"\d+\.\d+\.\d+", self.run(["version", "--short"]).stdout)
+        release = re.search(r"\d+\.\d+\.\d+", self._release)
         return tuple(map(int, release[0].split("."))) if release else ()
+
+    @functools.cached_property
+    def _release(self) -> str:
+        return self.run(["version", "--short"]).stdout
 
     def list_options(self, source: CopySource) -> list[str]:
         """Return the options that select this project."""
@@ -85,6 +89,12 @@ class Compose:
         if len(completed.stdout.encode()) >= MAX_PROJECT_BYTES:
             raise UsageError(f"the resolved project is larger than {MAX_PROJECT_BYTES // 10**6} MB", "nothing was started", hint)
         return completed
+
+
+@functools.cache
+def find_compose(source: CopySource) -> Compose:
+    """Return the same program for all uses of a project, so that it is asked for its version once."""
+    return Compose()
 
 
 def quote_last_words(completed: Completed) -> str:

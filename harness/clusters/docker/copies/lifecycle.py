@@ -12,6 +12,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,7 +22,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.compose.model import Model
-from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.compose.program import Compose, find_compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mount_made_up_secrets
@@ -69,7 +70,7 @@ class CopySettings(NamedTuple):
 
     commands         the user's commands that will run on this machine, apart from the set-up
     ready_timeout_s  the user's limit for the start
-    reuse_images     an earlier copy of the same series has built them
+    reuse_images     an earlier copy of the same series has built them, and has read the project
     disks            None for plain volumes
     store            where the logs of a failed start go
     required         patterns for the services that must not be left out, apart from the data services
@@ -93,13 +94,14 @@ class CopySettings(NamedTuple):
 
 DEFAULT_SETTINGS = CopySettings()
 _workers: dict[CopySource, set[str]] = defaultdict(set)  # what this command's earlier copies have shown
+_models: dict[CopySource, Model] = {}  # as the first copy of a series has read them
 _open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 
 
 @contextlib.contextmanager
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
-    compose = _find_compose(source)
+    compose = find_compose(source)
     blueprint, change = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
         ensure_images(engine, None, settings.offline, say)
@@ -147,12 +149,6 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=workers, stalled=readiness.stalled)
 
 
-@functools.cache
-def _find_compose(source: CopySource) -> Compose:
-    """Return the same program for all copies of a project, so that it is asked for its version once."""
-    return Compose()
-
-
 def remember_workers(source: CopySource) -> None:
     """Spare later copies the wait for those services of the present one that have turned out to be workers."""
     if (readiness := _open_waits.get(source)) is None:
@@ -174,7 +170,9 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
             return survey_original(engine, model, source)
 
-    model = resolve_model(compose, source)
+    if not settings.reuse_images or source not in _models:
+        _models[source] = resolve_model(compose, source)
+    model = deepcopy(_models[source])
     reading = choose_reading(model, source, lambda: find_original().is_started_from_files)
     if reading.says:
         say(reading.says)
