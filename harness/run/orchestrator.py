@@ -16,6 +16,7 @@ import pkgutil
 import signal
 import sys
 from collections.abc import Awaitable, Collection, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,6 +26,7 @@ from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.decisions.behind import list_application_nodes, qualify_options
 from splitbrain.harness.core.decisions.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.decisions.node_roles import list_serving_nodes as serving_nodes
+from splitbrain.harness.core.decisions.overload import scale_wait
 from splitbrain.harness.core.decisions.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.events.base import Event
@@ -412,7 +414,9 @@ class _Orchestrator:
         if self.target.reforms and not self.plan.attach:
             with contextlib.suppress(SetupError):  # the nodes that stay down are reported below
                 await run_while_majority_lives(retry_hook(self.target, "form_cluster", self.cluster, self.folder), self.cluster, grace_s)
-        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs", grace_s)
+        # Only a run on a copy records overloads.
+        scale = partial(scale_wait, self.events.log, self.events.now()) if self.plan.compose_files else None
+        unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs", grace_s, scale)
         self.not_recovered = [entry.node for entry in unrecovered]
         self.cluster.retire(self.not_recovered)
         return unrecovered

@@ -51,6 +51,16 @@ def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize("words", [(), ("--final-wait", "31")], ids=["default", "the user's wait"])
+def test_the_wait_for_replicas_ends_with_the_time_to_step_down(tmp_path, monkeypatch, words):
+    monkeypatch.setattr(replication, "NEWS_LAG_S", 1000.0)
+    _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--rate", "10", "-o", "T=7", *words)
+    (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "two-primaries"]
+    assert anomaly.witness["waited_s"] >= STEP_DOWN_S
+    assert (anomaly.witness["waited_s"] < STEP_DOWN_S + 3) == (not words)
+
+
+@pytest.mark.costly
 def test_a_primary_that_steps_down_late_is_only_a_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(replication, "NEWS_LAG_S", STEP_DOWN_S - 5)
     _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--final-wait", "1", "--rate", "10")

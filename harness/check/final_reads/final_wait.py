@@ -46,4 +46,5 @@ def describe_final_wait(wait: Mapping[str, Any]) -> list[str]:
         return [f"final reads were repeated for {ending}"]
     if wait["ended"] == IN_SYNC:
         return [f"final reads waited {waited} for lagging replicas" + (f" ({behind})" if behind else "")]
-    return [f"final reads began after {limit}; still behind: {behind or 'some replicas'}"]
+    is_cut = wait["waited_s"] < wait["limit_s"]  # two primaries had used up their time
+    return [f"final reads began after {waited if is_cut else limit}; still behind: {behind or 'some replicas'}"]

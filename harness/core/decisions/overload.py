@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
+from splitbrain.harness.core.util.deadlines import measure_slowdown
 
 CPU, MEMORY = "CPU", "memory"  # the values of `lacks`
 WINDOW_S = 4.0  # shorter bursts are usual, such as when a node starts
@@ -24,6 +25,11 @@ def is_wait_spoiled(events: Events, start_ns: float, end_ns: float) -> bool:
     """Return whether overload took so much of a wait that the system may have needed only more time."""
     waited_s = (end_ns - start_ns) / 1e9
     return waited_s >= WINDOW_S and measure_overload_s(events, start_ns, end_ns) > MAX_HARMLESS_SHARE * waited_s
+
+
+def scale_wait(events: Events, start_ns: int, limit_s: float) -> float:
+    """Return the limit of a long wait. A burst of load at its very end has not slowed the nodes, unless it is part of an overload."""
+    return limit_s * measure_slowdown(ignores_bursts=not measure_overload_s(events, start_ns))
 
 
 def describe_overload(events: Events) -> list[str]:

@@ -23,7 +23,7 @@ from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Target
 from splitbrain.harness.core.secrets.masking import mask
-from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.core.util.deadlines import Deadline, Scale, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error
 
@@ -123,12 +123,14 @@ async def await_recovery(
     events: EventSink,
     logs: Path | None = None,
     grace_s: float | None = None,
+    scale: Scale | None = None,
 ) -> list[NotRecovered]:
     """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line.
 
     With `grace_s`, give up once a majority of the nodes has been gone for that long, since the others cannot elect a primary.
+    `scale` is as for `Deadline`.
     """
-    deadline = start_ready_timeout(target)
+    deadline = start_ready_timeout(target, scale)
     awaited: dict[str, str] = {}
     announcer = asyncio.create_task(_announce_awaited(awaited, deadline, events))
     try:
@@ -187,9 +189,9 @@ async def find_still_down(target: Target, cluster: Cluster, access: Callable[[st
     return [node for node, answer in zip(nodes, answers, strict=True) if answer is not None]
 
 
-def start_ready_timeout(target: Target) -> Deadline:
+def start_ready_timeout(target: Target, scale: Scale | None = None) -> Deadline:
     """Start the deadline for readiness. The default grows with the machine's load; one that the user set does not."""
-    return Deadline(float(target.opt["ready_timeout"]), fixed=not has_default_timeout(target))
+    return Deadline(float(target.opt["ready_timeout"]), fixed=not has_default_timeout(target), scale=scale)
 
 
 def has_default_timeout(target: Target) -> bool:

@@ -17,6 +17,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util import clock
 
 T = TypeVar("T")
+Scale = Callable[[float], float]  # returns a time limit for the present load
 SLOWDOWN_VARIABLE = "SPLITBRAIN_SLOWDOWN"
 MAX_SLOWDOWN = 10.0
 NORMAL_LOAD = 2.0  # runnable processes per CPU that the unscaled limits allow for
@@ -27,17 +28,23 @@ def measure_load() -> float:
     with contextlib.suppress(OSError, ValueError, IndexError), open("/proc/loadavg") as file:
         fields = file.read().split()
         return max(float(fields[0]), float(fields[3].partition("/")[0]))
+    return measure_mean_load()
+
+
+def measure_mean_load() -> float:
+    """Return the one-minute average of the runnable processes."""
     with contextlib.suppress(OSError):
         return os.getloadavg()[0]
     return 0.0
 
 
-def measure_slowdown() -> float:
+def measure_slowdown(ignores_bursts: bool = False) -> float:
     """Return the current factor for time limits, from 1 to MAX_SLOWDOWN. Raise UsageError if SPLITBRAIN_SLOWDOWN is invalid."""
     if not clock.is_real():
         return 1.0
     if not (text := os.environ.get(SLOWDOWN_VARIABLE, "")):
-        return min(MAX_SLOWDOWN, max(1.0, round(measure_load() / (NORMAL_LOAD * (os.cpu_count() or 1)), 1)))
+        load = measure_mean_load() if ignores_bursts else measure_load()
+        return min(MAX_SLOWDOWN, max(1.0, round(load / (NORMAL_LOAD * (os.cpu_count() or 1)), 1)))
     with contextlib.suppress(ValueError):
         if 1.0 <= float(text) <= MAX_SLOWDOWN:
             return float(text)
@@ -52,16 +59,20 @@ def scale_limit(limit_s: float) -> float:
 
 
 class Deadline:
-    """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`."""
+    """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`.
 
-    def __init__(self, limit_s: float, fixed: bool = False) -> None:
+    `scale` replaces `scale_limit` in that.
+    """
+
+    def __init__(self, limit_s: float, fixed: bool = False, scale: Scale | None = None) -> None:
         self._start, self._unscaled_s, self._fixed = clock.monotonic(), limit_s, fixed
+        self._scale = scale or scale_limit
         self.limit_s = limit_s
 
     def left(self) -> float:
         """Return the seconds until the deadline, or 0 if it has passed."""
         if not self._fixed and clock.monotonic() >= self._start + self.limit_s:
-            self.limit_s = max(self.limit_s, scale_limit(self._unscaled_s))
+            self.limit_s = max(self.limit_s, self._scale(self._unscaled_s))
         return max(0.0, self._start + self.limit_s - clock.monotonic())
 
     async def wait(self, *futures: asyncio.Future[Any]) -> None:

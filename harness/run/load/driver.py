@@ -216,6 +216,8 @@ class LoadDriver:
         inputs, parts, final = self._inputs, self._parts, self._parts.final
         if parts.stray_load.is_found:  # they would go there too, and some are destructive, such as a queue's drain
             return
+        if (row_end := self._make_row_end()) is not None and not self._plan.full_final_wait:
+            final.is_lag_hopeless = row_end.has_overdue_primaries
         await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None)
         ends_with_restart = self._plan.failure == DISK_FULL and parts.recovery.has_succeeded()
         if ends_with_restart:
@@ -241,10 +243,14 @@ class LoadDriver:
         unrecovered = await parts.restart.play(parts.recovery.wait)
         await parts.final.await_lagging(unrecovered, inputs.running if inputs.application else None)
 
-    async def _end_row(self) -> None:
+    def _make_row_end(self) -> RowEnd | None:
         inputs, system = self._inputs, self._parts.system
-        if self._plan.load_style == ROW_LOAD and system.may_probe:
-            row_end = RowEnd(self._plan, system, inputs.workload.context.prefix, self._events, inputs.view.say, inputs.interrupted)
+        if self._plan.load_style != ROW_LOAD or not system.may_probe:
+            return None
+        return RowEnd(self._plan, system, inputs.workload.context.prefix, self._events, inputs.view.say, inputs.interrupted)
+
+    async def _end_row(self) -> None:
+        if (row_end := self._make_row_end()) is not None:
             await row_end.wait(self._healer.unrecovered)
 
 

@@ -7,7 +7,7 @@ wrong afterwards is recorded for the checkers `two-primaries` and `replicas-diff
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
@@ -38,12 +38,27 @@ class RowEnd:
 
     async def wait(self, unrecovered: frozenset[str]) -> None:
         """Wait for both in turn. The nodes that have not recovered are reported as that, and are not compared."""
-        healed_ns = self._events.log.phase_starts.get("recover")
-        if healed_ns is None or self._system.active_faults.faults:  # a fault that could not be healed excuses both
+        if (healed_ns := self._find_heal()) is None:
             return
-        # The waits since the failure's end count towards the time to step down, so that a row does not sit through them in series.
         if await self._await_one_primary(self._system.active_faults.last_lift_ns or healed_ns):  # else the replicas differ anyway
             await self._await_equal_replicas(healed_ns, unrecovered)
+
+    def has_overdue_primaries(self) -> bool:
+        """Return whether several primaries have used up their time to step down. No wait can then end with all nodes in sync."""
+        if (healed_ns := self._find_heal()) is None:
+            return False
+        polls = Polls(self._events.log)
+        contenders = polls.list_contenders(self._system.primaries.claims.get_ranks())
+        since_ns = _find_start_of_split(polls, contenders, self._system.active_faults.last_lift_ns or healed_ns)
+        return bool(contenders) and self._measure_s(since_ns) >= self._step_down_s
+
+    @property
+    def _step_down_s(self) -> float:
+        return max(STEP_DOWN_S, STEP_DOWN_T * self._system.failover_s, self._plan.final_wait)
+
+    def _find_heal(self) -> int | None:
+        """Return the time of the final heal. Return None if a fault could not be healed, which excuses all that follows."""
+        return None if self._system.active_faults.faults else self._events.log.phase_starts.get("recover")
 
     async def _await_one_primary(self, healed_ns: int) -> bool:
         """Return whether each role has at most one claimant in the end."""
@@ -51,9 +66,7 @@ class RowEnd:
         contenders = polls.list_contenders(primaries.claims.get_ranks())
         if not contenders:
             return True
-        # A failure may set off a failover after it has ended. The system's time then begins with that.
-        since_ns = max([healed_ns, *(claim.term.start for claim in polls.claims if claim.term.node in contenders)])
-        limit_s = max(STEP_DOWN_S, STEP_DOWN_T * self._system.failover_s, self._plan.final_wait)
+        since_ns, limit_s = _find_start_of_split(polls, contenders, healed_ns), self._step_down_s
         if (left_s := limit_s - self._measure_s(since_ns)) > 0:
             self._say(f"{' and '.join(contenders)} claim to be primary, so the run waits up to {left_s:.0f} s for one to step down")
         while self._measure_s(since_ns) < limit_s and not self._interrupted.is_set():
@@ -104,6 +117,11 @@ class RowEnd:
 
     def _measure_s(self, since_ns: int) -> float:
         return (self._events.now() - since_ns) / SECOND
+
+
+def _find_start_of_split(polls: Polls, contenders: Collection[str], lifted_ns: int) -> int:
+    """Return when the time to step down begins: at the failure's end, so that all waits since then count, or at a later failover."""
+    return max([lifted_ns, *(claim.term.start for claim in polls.claims if claim.term.node in contenders)])
 
 
 def list_prompt_nodes(held: Mapping[str, list[tuple[float, int]]], load_began_s: float) -> set[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, SUGGESTED_WAIT_S
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
@@ -64,6 +64,7 @@ class FinalPhase:
         self._plan, self._running, self._workload = plan, running, workload
         self._events, self._say, self._stop = events, say, stop
         self.extended_timeout_s = 0.0  # client timeout, if longer than --op-timeout
+        self.is_lag_hopeless: Callable[[], bool] = lambda: False  # if so, the wait for `in_sync` ends
         self._answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
         self._wait: FinalWaitResult | None = None  # None while it is unknown whether the replicas have caught up
         self._convergence: ConvergenceMonitor | None = None
@@ -273,7 +274,7 @@ class FinalPhase:
         # A node that does not serve is reported separately.
         alive = [access(name) for name in nodes if name not in unrecovered]
         try:
-            self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say)
+            self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say, self.is_lag_hopeless)
         except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain
             self._events.emit(HookFailed(f"{error.seen}; the final reads did not use it"))
 

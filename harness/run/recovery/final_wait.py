@@ -44,8 +44,10 @@ _canonical_json = msgspec.json.Encoder(order="deterministic", enc_hook=str).enco
 Say = Callable[[str], None]
 
 
-async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s: float, say: Say) -> FinalWaitResult:
-    """Poll `in_sync` until every node has caught up or the time is up. Raise UsageError if that hook has a bug."""
+async def wait_until_in_sync(
+    target: Target, accesses: Sequence[Access], limit_s: float, say: Say, is_futile: Callable[[], bool] = lambda: False
+) -> FinalWaitResult:
+    """Poll `in_sync` until every node has caught up, the time is up, or that `is_futile`. Raise UsageError if the hook has a bug."""
 
     async def ask(access: Access) -> str | None:
         try:
@@ -66,7 +68,7 @@ async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s
         answers = await asyncio.gather(*map(ask, accesses))
         lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
         waited_s = clock.monotonic() - begun
-        if not lagging or waited_s >= limit_s:
+        if not lagging or waited_s >= limit_s or is_futile():
             return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or last_lagging)
         last_lagging = lagging
         if not announced and waited_s > MIN_REPORTED_WAIT_S:

@@ -6,7 +6,10 @@ import sys
 import pytest
 
 from splitbrain.harness.clusters.backends import agent_link
+from splitbrain.harness.core.decisions.overload import scale_wait
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import Overloaded
 from splitbrain.harness.core.util import deadlines
 from testkit import virtual_time
 
@@ -33,6 +36,18 @@ def load(monkeypatch):
 def test_limits_grow_with_the_load_up_to_a_maximum(load, runnable, limit_s):
     load[0] = runnable
     assert deadlines.scale_limit(20) == limit_s
+
+
+@pytest.mark.parametrize(
+    ("mean", "overload_ended_s", "limit_s"),
+    [(3, None, 30), (3, 9, 30), (3, 20, 90), (8, None, 60)],
+    ids=["a burst", "an earlier overload", "an overload", "a busy disk"],
+)
+def test_a_long_wait_is_not_extended_by_a_mere_burst_at_its_end(load, monkeypatch, mean, overload_ended_s, limit_s):
+    load[0] = 12
+    monkeypatch.setattr(deadlines, "measure_mean_load", lambda: mean)
+    events = Events([] if overload_ended_s is None else [Overloaded(since=0, lacks="CPU", time=overload_ended_s * 10**9)])
+    assert scale_wait(events, 10 * 10**9, 30) == limit_s
 
 
 def test_a_deadline_is_extended_by_load_that_begins_after_its_start(load):
