@@ -26,7 +26,7 @@ from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
 from splitbrain.harness.experiments.assessment import lane_leftovers
 from splitbrain.harness.experiments.assessment.disturbance import OVERLOADED, explain_disturbance
-from splitbrain.harness.experiments.assessment.headroom import SHOWN_AFTER_S, Headroom
+from splitbrain.harness.experiments.assessment.headroom import ATTACH_S, SHOWN_AFTER_S, Headroom
 from splitbrain.harness.experiments.assessment.lane import (
     Begun,
     Brief,
@@ -60,7 +60,9 @@ class LaneState:
     last_row     the same, but it stays when that row has ended
     folder       that of the row's run, once it has one
     company_ns   the wall clock when that row first had company
+    began_at     the time.monotonic() at which it got that row
     peak_at      the time.monotonic() at which the peak of its row has begun; infinity while that is yet to come
+    is_failing   no node of its row has begun to rejoin
     unfit        why its copy suits only the rows that start from a failover
     """
 
@@ -68,8 +70,10 @@ class LaneState:
     started: str
     is_borrowed: bool
     peak_at: float
+    began_at: float = 0.0
     is_ready: bool = False
     is_leaving: bool = False
+    is_failing: bool = False
     row: Part | None = None
     last_row: Part | None = None
     folder: str = ""
@@ -152,12 +156,18 @@ class SideBySide:
     def _has_room_for(self, is_start: bool) -> bool:
         """Return whether a further start, or else a further row, fits beside what is going on."""
         starting = sum(state.is_starting or (state.is_leaving and self._is_large) for state in self._states)
-        playing = [(state.row, state.peak_at) for state in self._states if state.row is not None]
-        unseen = [row for row, peak_at in playing if time.monotonic() - peak_at < SHOWN_AFTER_S]
-        are_starts = [is_start, *map(self._is_like_start, unseen)]
+        playing = [state for state in self._states if state.row is not None]
         if not playing and not starting:
             return True
-        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(playing) - len(unseen), starting)
+        now = time.monotonic()
+        attaching = sum(now - state.began_at < ATTACH_S for state in playing)
+        if self._is_measured and attaching >= max(1, self._cores // 2):
+            return False
+        seen = [state for state in playing if now - state.peak_at >= SHOWN_AFTER_S]
+        unseen = [state.row for state in playing if state.row is not None and state not in seen]
+        are_starts = [is_start, *map(self._is_like_start, unseen)]
+        failing = sum(state.is_failing for state in seen)
+        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(seen), starting, failing)
 
     def _is_like_start(self, row: Part) -> bool:
         return self._is_large and restarts_project(row)
@@ -193,8 +203,9 @@ class SideBySide:
         self._measured_at = time.monotonic()
         self._headroom.add(*self._meter.measure())
         for state in self._states:
-            if state.peak_at == math.inf and state.folder and self._has_restarted(state.folder):
-                state.peak_at = time.monotonic()
+            if state.row is not None and state.is_failing and state.folder and self._has_restarted(state.folder):
+                state.is_failing = False
+                state.peak_at = min(state.peak_at, time.monotonic())
 
     def _has_restarted(self, run: str) -> bool:
         return read_events(self._logbook.folder / run / "events.jsonl").has(Rejoining)
@@ -217,6 +228,7 @@ class SideBySide:
         row = choose_row_of_lane(rows, state.last_row, may_lack_room)
         state.row = state.last_row = row
         state.folder, state.company_ns = "", None
+        state.began_at, state.is_failing = time.monotonic(), True
         state.peak_at = math.inf if self._is_like_start(row) else time.monotonic()
         self._taken.add((row.service, row.failure))
         self._logbook.begin_row(row)

@@ -40,6 +40,12 @@ def test_rows_that_wait_out_an_outage_keep_some_room():
     assert headroom.allows(1, 0, playing=5) and not headroom.allows(1, 0, playing=7)
 
 
+def test_rows_in_their_outage_keep_the_room_that_its_end_needs():
+    headroom = make_headroom([0.1, 0.1])
+    assert headroom.allows(0, 1, playing=4, failing=4) and not headroom.allows(0, 1, playing=5, failing=5)
+    assert headroom.allows(0, 1, playing=5, failing=3)
+
+
 def test_a_start_keeps_its_room_through_a_quiet_moment():
     headroom = make_headroom([0.1, 0.1])
     assert headroom.allows(0, 2, starting=1) and not headroom.allows(0, 3, starting=1)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.verdicts.fault_costs import LOSS_NOT_ACCEPTED, FaultCost, Outage
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason
 from splitbrain.harness.experiments.assessment import room, side_by_side
 from splitbrain.harness.store.results import Results
@@ -117,6 +117,19 @@ def test_a_failed_wait_for_recovery_is_repeated_only_if_an_overload_can_explain_
     ]
     lanes.first_try, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": wait}
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (int(runs == 1), runs)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("since_s", "until_s", "has_ended", "runs"),
+    [(20, 24, True, 1), (20, 28, True, 2), (9, 13, True, 2), (11, 15, True, 2), (20, 24, False, 2)],
+    ids=["in the wait", "in much of the wait", "in the failure", "in the outage", "in an outage without an end"],
+)
+def test_a_valid_row_is_repeated_only_if_an_overload_has_distorted_its_figures(lanes, since_s, until_s, has_ended, runs):
+    cost = FaultCost("n1 killed", [1], 5.0, 10.0, writes=Outage(5.0, 12.0, 7.0, 0.1, ended=has_ended))
+    events = [OVERLOAD | {"since": since_s * SECOND, "time": until_s * SECOND}, SETTLE | {"time": 32 * SECOND}]
+    lanes.first_try, lanes.events = {"primary-kill": {"availability": [cost]}}, {"primary-kill": events}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, runs)
 
 
 @pytest.mark.costly
