@@ -15,6 +15,7 @@ from splitbrain.checkers.serial import checker, large, verify_witness
 from splitbrain.checkers.serial.checker import Serial, check_large
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.witnesses.verify import check_and_verify
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import plume
 from splitbrain.harness.history.read import read_history
 from testkit.checkers import oracle_objects, oracle_serial
@@ -132,6 +133,12 @@ def test_another_initial_value_excuses_only_the_read_of_it(tmp_path):
     verdict = multi_register.check(history, CheckContext(expected="linearizable"))
     (otherwise,) = multi_register.otherwise(history, verdict)
     assert {anomaly.kind: otherwise.may_explain(anomaly) for anomaly in verdict.anomalies} == {"garbage-read": True, "G1a": False}
+
+
+def test_an_initial_value_that_could_be_of_two_keys_is_refused(tmp_path):
+    file = write_txns(tmp_path / "history.jsonl", ("ok", ("w", 1, 5)), ("ok", ("r", "1", 0)))
+    with pytest.raises(HistoryError, match="initial"):
+        Linearizable("multi-register", initial={"1": 0}).check(read_history(file), CheckContext())
 
 
 @pytest.mark.parametrize("key", [1, "1"])

@@ -42,11 +42,17 @@ class MultiRegister(Model):
             raise UsageError(f"initial = {initial!r}", way_out='give an object of keys and values: {"x": 0}')
         self.initial = frozenset((freeze(key), freeze(value)) for key, value in (initial or {}).items() if value is not None)
         self._initial_keys = {key for key, _ in self.initial}
+        self._spellings: dict[str, int | str] = {}  # how the history spells those keys
         self.effects: dict[Act, Effect] = {}
 
     def admit(self, act: Act, where: str) -> None:
         """Require one of the formats in the module's docstring."""
-        self.effects[act] = self._use_initial_names(_compute_effect(act, where))
+        effect = _compute_effect(act, where)
+        for key in effect.keys:
+            if type(key) in (int, str) and str(key) in self._initial_keys and self._spellings.setdefault(str(key), key) != key:
+                problem = f'{where}: the history has both the keys {key} and "{key}", and `initial` could mean either'
+                raise HistoryError(problem, way_out="give one of them another name")
+        self.effects[act] = self._use_initial_names(effect)
 
     def _use_initial_names(self, effect: Effect) -> Effect:
         """Return the effect with its integer keys spelled as in `initial`. The names in a JSON object are strings."""

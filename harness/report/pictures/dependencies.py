@@ -86,10 +86,11 @@ def name_log_cycle(anomaly: Anomaly, history: History) -> tuple[dict[str, Txn], 
 def derive_cycle(anomaly: Anomaly, txns: Mapping[str, Txn]) -> list[Edge]:
     """Return the two edges that a lost update or a fractured read of lists implies, which its witness does not list; else []."""
     witness = anomaly.witness
-    if len(txns) < 2 or anomaly.type not in ("lost-update", "fractured-read") or "key" not in witness:
+    name = anomaly.kind if anomaly.type == "nonlinearizable" and "txns" in witness else anomaly.type  # a large multi-register
+    if len(txns) < 2 or name not in ("lost-update", "fractured-read") or "key" not in witness:
         return []
     first, second, *_ = txns.values()
-    if anomaly.type == "lost-update":
+    if name == "lost-update":
         edges = [_derive_miss(first, second, witness), _derive_miss(second, first, witness)]
         return edges if all(edges) else []
     if len(witness.get("lists", ())) != 2:

@@ -14,7 +14,7 @@ import yaml
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
-from splitbrain.harness.clusters.docker.compose.program import Compose, find_compose
+from splitbrain.harness.clusters.docker.compose.program import Compose
 from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
 from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import SplitbrainError
@@ -35,7 +35,7 @@ class Project:
 
     @cached_property
     def compose(self) -> Compose:
-        return find_compose(self.source)
+        return Compose()
 
     @cached_property
     def model(self) -> Model:

@@ -268,7 +268,7 @@ def start(monkeypatch, tmp_path):
             raise start.error
         return []
 
-    for name in ("find_compose", "ensure_images", "check_subnets_are_free", "check_host_is_outside", "fill_private_copies"):
+    for name in ("Compose", "ensure_images", "check_subnets_are_free", "check_host_is_outside", "fill_private_copies"):
         monkeypatch.setattr(lifecycle, name, MagicMock())
     monkeypatch.setattr(lifecycle, "start_resolver", lambda *_: {})
     monkeypatch.setattr(lifecycle, "install_firewall", lambda *_: "/run/guard:/dev/null:rwm")
