@@ -8,6 +8,7 @@ Nothing else may run. With --commit, each run of the working tree is followed by
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -54,6 +55,12 @@ def count_created_containers() -> Iterator[Counter[str]]:
         counts.update("own" if image.startswith("splitbrain/helper:") else "project" for image in events.communicate()[0].split())
 
 
+def read_machine_cpu_s() -> float:
+    """Return the CPU seconds that all programs have used so far, with the Engine, the containers and the kernel."""
+    user, nice, system, _idle, _iowait, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
+    return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK")
+
+
 def measure_failing_s(assessment: Path) -> float:
     """Return for how long at least one row was between its failure and the end of its recovery."""
     spans = []
@@ -73,8 +80,10 @@ def time_table(build: Build, file: Path) -> Row:
     """Play all rows of a project once."""
     store = file.parent / f"store-{build.commit}"
     time.sleep(SETTLE_S)
+    cpu_before_s = read_machine_cpu_s()
     with count_created_containers() as containers:
         done = build.run("run", "--compose", str(file), "--nemesis", "assess", "--offline", "--store", str(store), timeout_s=LIMIT_S)
+    machine_cpu_s = read_machine_cpu_s() - cpu_before_s
     assessment = (store / "latest").resolve()
     if not (assessment / "results.json").is_file():
         sys.exit(done.errors)
@@ -85,6 +94,7 @@ def time_table(build: Build, file: Path) -> Row:
         "commit": build.commit,
         "wall_s": round(done.wall_s, 1),
         "cpu_s": round(done.cpu_s, 1),
+        "machine_cpu_s": round(machine_cpu_s, 1),
         "failing_s": round(measure_failing_s(assessment), 1),
         "containers": dict(containers),
         "plays": len(list(assessment.glob("parts/*/events.jsonl"))),
