@@ -14,8 +14,8 @@ SUGGESTED_WAIT_S = 120.0  # replicas commonly retry once a minute
 
 
 def get_expired_limit_s(wait: Mapping[str, Any]) -> float | None:
-    """Given a FinalWaitResult as a dict, return the time limit if the wait ran into it, else None."""
-    return float(wait["limit_s"]) if wait and wait["ended"] == LIMIT else None
+    """Given a FinalWaitResult as a dict, return the time that the wait had if it used that up, else None."""
+    return float(min(wait["limit_s"], wait["waited_s"])) if wait and wait["ended"] == LIMIT else None
 
 
 def has_waited_in_vain(wait: Mapping[str, Any]) -> bool:

@@ -65,9 +65,18 @@ def _was_overloaded(run: Path, row: AssessedRow, results: Results, since_wall_ns
     if row.valid is False and (wait := _find_failed_wait(events)) is not None:
         return bool(measure_overload_s(events, start_ns, wait[0])) or is_wait_spoiled(events, *wait)
     if row.valid is True and (served_ns := _find_end_of_outages(results)) < end_ns < math.inf:
-        in_wait_s = measure_overload_s(events, max(start_ns, served_ns), end_ns)
-        return bool(measure_overload_s(events, start_ns, served_ns)) or in_wait_s > MAX_HARMLESS_SHARE * (end_ns - served_ns) / 1e9
+        waits = [(served_ns, end_ns), *_list_rejoins(results)]
+        return bool(measure_overload_s(events, start_ns, served_ns)) or any(_is_distorted(events, start_ns, *wait) for wait in waits)
     return bool(measure_overload_s(events, start_ns, end_ns))
+
+
+def _is_distorted(events: Events, company_ns: float, start_ns: float, end_ns: float) -> bool:
+    return measure_overload_s(events, max(company_ns, start_ns), end_ns) > MAX_HARMLESS_SHARE * (end_ns - start_ns) / 1e9
+
+
+def _list_rejoins(results: Results) -> list[tuple[float, float]]:
+    """Return the start and the end, in ns, of each time that the table may show as `recovered`."""
+    return [(cost.to_s * 1e9, (cost.to_s + cost.rejoined_s) * 1e9) for cost in results.availability if cost.to_s and cost.rejoined_s]
 
 
 def _find_end_of_outages(results: Results) -> float:

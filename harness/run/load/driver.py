@@ -216,9 +216,9 @@ class LoadDriver:
         inputs, parts, final = self._inputs, self._parts, self._parts.final
         if parts.stray_load.is_found:  # they would go there too, and some are destructive, such as a queue's drain
             return
-        if (row_end := self._make_row_end()) is not None and not self._plan.full_final_wait:
-            final.is_lag_hopeless = row_end.has_overdue_primaries
-        await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None)
+        row_end = None if self._plan.full_final_wait else self._make_row_end()
+        is_futile = row_end.confirm_lasting_split if row_end is not None else None
+        await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None, is_futile)
         ends_with_restart = self._plan.failure == DISK_FULL and parts.recovery.has_succeeded()
         if ends_with_restart:
             await self._end_row()  # first, since the restart may cure what that looks for

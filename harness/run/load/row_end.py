@@ -1,7 +1,7 @@
 """Waits at the end of a row for what a system may heal late: a second primary, and a replica that differs from the others.
 
 Both waits follow the final reads, so they change no other figure, and take no time unless there is something to wait for. What is still
-wrong afterwards is recorded for the checkers `two-primaries` and `replicas-differ`.
+wrong afterwards is recorded for the checkers `two-primaries` and `replicas-differ`. The time of two primaries may be up before those reads.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.events.primaries import PrimariesRemain
 from splitbrain.harness.core.events.replicas import ConvergenceResult, ReplicasCompared, ReplicasRemainApart
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.workers.interpreter import SECOND
 from splitbrain.harness.store.events import EventLog
@@ -38,19 +39,24 @@ class RowEnd:
 
     async def wait(self, unrecovered: frozenset[str]) -> None:
         """Wait for both in turn. The nodes that have not recovered are reported as that, and are not compared."""
-        if (healed_ns := self._find_heal()) is None:
+        if (healed_ns := self._find_heal()) is None or self._events.log.has(PrimariesRemain):
             return
         if await self._await_one_primary(self._system.active_faults.last_lift_ns or healed_ns):  # else the replicas differ anyway
             await self._await_equal_replicas(healed_ns, unrecovered)
 
-    def has_overdue_primaries(self) -> bool:
-        """Return whether several primaries have used up their time to step down. No wait can then end with all nodes in sync."""
-        if (healed_ns := self._find_heal()) is None:
+    async def confirm_lasting_split(self) -> bool:
+        """Return whether several primaries remain after their time to step down, and record that. No node can then be in sync.
+
+        In a system of shards or groups, the others could, so that is left to `wait`.
+        """
+        primaries, healed_ns = self._system.primaries, self._find_heal()
+        if healed_ns is None or primaries.has_groups or list_shards(self._system.running.target):
             return False
-        polls = Polls(self._events.log)
-        contenders = polls.list_contenders(self._system.primaries.claims.get_ranks())
-        since_ns = _find_start_of_split(polls, contenders, self._system.active_faults.last_lift_ns or healed_ns)
-        return bool(contenders) and self._measure_s(since_ns) >= self._step_down_s
+        polls, lifted_ns = Polls(self._events.log), self._system.active_faults.last_lift_ns or healed_ns
+        contenders = polls.list_contenders(primaries.claims.get_ranks())
+        if not contenders or self._measure_s(_find_start_of_split(polls, contenders, lifted_ns)) < self._step_down_s:
+            return False
+        return not await self._await_one_primary(lifted_ns)
 
     @property
     def _step_down_s(self) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, SUGGESTED_WAIT_S
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
@@ -40,6 +40,7 @@ from splitbrain.harness.run.recovery.final_wait import (
     PAUSE_S,
     READS_STALL_S,
     FinalAnswers,
+    IsFutile,
     Say,
     repeat_final_reads,
     wait_until_in_sync,
@@ -64,7 +65,6 @@ class FinalPhase:
         self._plan, self._running, self._workload = plan, running, workload
         self._events, self._say, self._stop = events, say, stop
         self.extended_timeout_s = 0.0  # client timeout, if longer than --op-timeout
-        self.is_lag_hopeless: Callable[[], bool] = lambda: False  # if so, the wait for `in_sync` ends
         self._answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
         self._wait: FinalWaitResult | None = None  # None while it is unknown whether the replicas have caught up
         self._convergence: ConvergenceMonitor | None = None
@@ -139,14 +139,14 @@ class FinalPhase:
             if self._answers is not None:
                 self._answers.observe(op)
 
-    async def await_replicas(self, unrecovered: frozenset[str], database: Running | None = None) -> None:
+    async def await_replicas(self, unrecovered: frozenset[str], database: Running | None = None, is_futile: IsFutile | None = None) -> None:
         """Wait for lagging replicas. Then compare them, before the final reads can repair any difference.
 
-        If the reads go to an application, the replicas are those of the `database` behind it.
+        If the reads go to an application, the replicas are those of the `database` behind it. `is_futile` may end the wait early.
         """
         if self._new_nodes:  # not earlier, since the load's generators rely on their number
             self._workload.context = self._workload.context._replace(nodes=self._new_nodes)
-        await self.await_lagging(unrecovered, database)
+        await self.await_lagging(unrecovered, database, is_futile)
         if self._convergence is None:
             return
         if self._needs_further_wait():
@@ -157,11 +157,11 @@ class FinalPhase:
         except Exception:  # the target's code may fail, which must not end the run
             log.exception("the replicas could not be compared")
 
-    async def await_lagging(self, unrecovered: frozenset[str], database: Running | None) -> None:
+    async def await_lagging(self, unrecovered: frozenset[str], database: Running | None, is_futile: IsFutile | None = None) -> None:
         """Wait until the target says that the nodes have caught up. After a restart, this must be repeated."""
         self._unrecovered = unrecovered
         if self._plan.final_wait:
-            await self._await_in_sync(unrecovered, database)
+            await self._await_in_sync(unrecovered, database, is_futile)
         if database is not None and self._wait is not None and self._wait.ended == IN_SYNC:
             self._wait = None  # that says nothing about the application, whose nodes may have caches
         self._has_all_data = self._wait is not None and self._wait.ended == IN_SYNC
@@ -266,7 +266,7 @@ class FinalPhase:
         elif reason is not None:
             self._events.emit(DoublesCounted())
 
-    async def _await_in_sync(self, unrecovered: frozenset[str], database: Running | None) -> None:
+    async def _await_in_sync(self, unrecovered: frozenset[str], database: Running | None, is_futile: IsFutile | None) -> None:
         target, cluster, access = database or self._running
         if type(target).in_sync is Target.in_sync:
             return
@@ -274,7 +274,7 @@ class FinalPhase:
         # A node that does not serve is reported separately.
         alive = [access(name) for name in nodes if name not in unrecovered]
         try:
-            self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say, self.is_lag_hopeless)
+            self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say, is_futile)
         except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain
             self._events.emit(HookFailed(f"{error.seen}; the final reads did not use it"))
 

@@ -42,10 +42,11 @@ PAUSE_S, MAX_PAUSE_S = 0.5, 4.0
 MAX_READ_ATTEMPTS = 5
 _canonical_json = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode
 Say = Callable[[str], None]
+IsFutile = Callable[[], Awaitable[bool]]
 
 
 async def wait_until_in_sync(
-    target: Target, accesses: Sequence[Access], limit_s: float, say: Say, is_futile: Callable[[], bool] = lambda: False
+    target: Target, accesses: Sequence[Access], limit_s: float, say: Say, is_futile: IsFutile | None = None
 ) -> FinalWaitResult:
     """Poll `in_sync` until every node has caught up, the time is up, or that `is_futile`. Raise UsageError if the hook has a bug."""
 
@@ -68,7 +69,7 @@ async def wait_until_in_sync(
         answers = await asyncio.gather(*map(ask, accesses))
         lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
         waited_s = clock.monotonic() - begun
-        if not lagging or waited_s >= limit_s or is_futile():
+        if not lagging or waited_s >= limit_s or (is_futile is not None and await is_futile()):
             return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or last_lagging)
         last_lagging = lagging
         if not announced and waited_s > MIN_REPORTED_WAIT_S:

@@ -362,7 +362,7 @@ async def test_a_file_that_stays_empty_is_reported(node, later):
 
 async def test_a_file_that_a_container_names_but_never_creates_is_reported(tmp_path):
     node = AttachedNode(tmp_path, b"")
-    node.head = lambda url, params, timeout: SimpleNamespace(status_code=404, headers={})
+    node.head = lambda url, params, timeout: answer_stat({}, 404)
     await node.judge_contents([])
     (warning,) = node.warnings
     assert "n1" in warning and VARIABLE in warning

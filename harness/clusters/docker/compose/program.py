@@ -91,12 +91,6 @@ class Compose:
         return completed
 
 
-@functools.cache
-def find_compose(source: CopySource) -> Compose:
-    """Return the same program for all uses of a project, so that it is asked for its version once."""
-    return Compose()
-
-
 def quote_last_words(completed: Completed) -> str:
     """Return the end of a failed command's output on one line, without its reports of progress."""
     output = strip_colours(mask(f"{completed.stdout}\n{completed.stderr}"))

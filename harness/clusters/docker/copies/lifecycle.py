@@ -22,7 +22,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
 from splitbrain.harness.clusters.docker.compose.model import Model
-from splitbrain.harness.clusters.docker.compose.program import Compose, find_compose, quote_last_words
+from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mount_made_up_secrets
@@ -101,7 +101,7 @@ _open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 @contextlib.contextmanager
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
-    compose = find_compose(source)
+    compose = _find_compose(source)
     blueprint, change = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
         ensure_images(engine, None, settings.offline, say)
@@ -149,6 +149,19 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=workers, stalled=readiness.stalled)
 
 
+@functools.cache
+def _find_compose(source: CopySource) -> Compose:
+    """Return the same program for all copies of a project, so that it is asked for its version once."""
+    return Compose()
+
+
+def _read_model(compose: Compose, source: CopySource, is_of_series: bool) -> Model:
+    """Return the resolved project. With a pending change it is read again, or an edit of the files would pass for a part of that."""
+    if not is_of_series or source.change or source not in _models:
+        _models[source] = resolve_model(compose, source)
+    return deepcopy(_models[source])
+
+
 def remember_workers(source: CopySource) -> None:
     """Spare later copies the wait for those services of the present one that have turned out to be workers."""
     if (readiness := _open_waits.get(source)) is None:
@@ -170,9 +183,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
             return survey_original(engine, model, source)
 
-    if not settings.reuse_images or source not in _models:
-        _models[source] = resolve_model(compose, source)
-    model = deepcopy(_models[source])
+    model = _read_model(compose, source, is_of_series=settings.reuse_images)
     reading = choose_reading(model, source, lambda: find_original().is_started_from_files)
     if reading.says:
         say(reading.says)

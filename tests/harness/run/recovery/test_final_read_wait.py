@@ -140,7 +140,8 @@ def test_no_wait_if_disabled_or_already_in_sync(tmp_path):
 def test_wait_is_described_in_one_sentence():
     wait = {"how": "in_sync", "waited_s": 12.31, "limit_s": 30.0, "ended": "in-sync", "behind": {"n3": "its full resync is under way"}}
     assert describe_final_wait(wait) == ["final reads waited 12.3 s for lagging replicas (n3: its full resync is under way)"]
-    assert describe_final_wait({**wait, "ended": "limit"}) == [
+    assert "after 12.3 s" in describe_final_wait({**wait, "ended": "limit"})[0]
+    assert describe_final_wait({**wait, "ended": "limit", "waited_s": 30.1}) == [
         "final reads began after 30 s, the limit (--final-wait); still behind: n3: its full resync is under way"
     ]
     assert describe_final_wait({**wait, "waited_s": 0.2}) == describe_final_wait({}) == []

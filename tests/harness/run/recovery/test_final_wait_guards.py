@@ -143,7 +143,7 @@ def finish(monkeypatch):
     async def finish(in_sync=None, replicas=None, limit_s=10, is_thorough=False, urls=(), consistency=""):
         used, events, monitor = [], {}, MagicMock(watch=AsyncMock(), conclude=AsyncMock(return_value={"equal": True}))
 
-        async def wait_for_hook(target, accesses, limit_s, say):
+        async def wait_for_hook(target, accesses, limit_s, say, is_futile):
             used.append(("in_sync", limit_s, accesses))
             if isinstance(in_sync, Exception):
                 raise in_sync

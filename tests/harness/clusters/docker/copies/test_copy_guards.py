@@ -78,6 +78,18 @@ def test_the_commands_of_a_schedule_are_checked(monkeypatch):
         lifecycle._design_copy(MagicMock(), SOURCE, lifecycle.CopySettings(["docker kill shop-db-1"]), print)
 
 
+@pytest.mark.parametrize(("is_of_series", "service"), [(True, "db"), (False, "edited")])
+def test_only_the_copies_of_a_series_share_the_project_as_it_was_first_read(monkeypatch, is_of_series, service):
+    def design(name, reuse_images):
+        monkeypatch.setattr(lifecycle, "resolve_model", lambda *_: {"name": "shop", "services": {name: {}}})
+        blueprint, _ = lifecycle._design_copy(MagicMock(), SOURCE, lifecycle.CopySettings(reuse_images=reuse_images), print)
+        return blueprint.model["services"]
+
+    monkeypatch.setattr(lifecycle, "Engine", MagicMock())
+    design("db", reuse_images=False).clear()
+    assert list(design("edited", reuse_images=is_of_series)) == [service]
+
+
 def test_a_failed_set_up_ends_the_start(monkeypatch):
     monkeypatch.setattr(lifecycle, "_bring_up", MagicMock())
     with pytest.raises(SetupError, match=COPY.project):
