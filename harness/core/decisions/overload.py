@@ -28,8 +28,9 @@ def is_wait_spoiled(events: Events, start_ns: float, end_ns: float) -> bool:
 
 
 def scale_wait(events: Events, start_ns: int, limit_s: float) -> float:
-    """Return the limit of a long wait. A burst of load at its very end has not slowed the nodes, unless it is part of an overload."""
-    return limit_s * measure_slowdown(ignores_bursts=not measure_overload_s(events, start_ns))
+    """Return the limit of a long wait. The load at its very end says nothing about the rest, unless overloads have spoiled that."""
+    is_spoiled = is_wait_spoiled(events, start_ns, start_ns + limit_s * 1e9)
+    return limit_s * measure_slowdown(ignores_bursts=not is_spoiled)
 
 
 def describe_overload(events: Events) -> list[str]:

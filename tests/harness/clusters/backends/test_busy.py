@@ -40,8 +40,8 @@ def test_limits_grow_with_the_load_up_to_a_maximum(load, runnable, limit_s):
 
 @pytest.mark.parametrize(
     ("mean", "overload_ended_s", "limit_s"),
-    [(3, None, 30), (3, 9, 30), (3, 20, 90), (8, None, 60)],
-    ids=["a burst", "an earlier overload", "an overload", "a busy disk"],
+    [(3, None, 30), (3, 9, 30), (3, 14, 30), (3, 20, 90), (8, None, 60)],
+    ids=["a burst", "an earlier overload", "a short overload", "a long overload", "a busy disk"],
 )
 def test_a_long_wait_is_not_extended_by_a_mere_burst_at_its_end(load, monkeypatch, mean, overload_ended_s, limit_s):
     load[0] = 12
