@@ -26,8 +26,14 @@ from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.decisions.behind import list_application_nodes, qualify_options
 from splitbrain.harness.core.decisions.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.decisions.node_roles import list_serving_nodes as serving_nodes
-from splitbrain.harness.core.decisions.overload import scale_wait
-from splitbrain.harness.core.decisions.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
+from splitbrain.harness.core.decisions.readiness import (
+    await_ready,
+    await_recovery,
+    find_still_down,
+    retry_hook,
+    run_while_majority_lives,
+    scale_wait,
+)
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.cluster import Figures, HostLost, LeftBehind, NodesApart, NotRemoved, Versions

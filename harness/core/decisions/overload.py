@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
-from splitbrain.harness.core.util.deadlines import measure_slowdown
 
 CPU, MEMORY = "CPU", "memory"  # the values of `lacks`
 WINDOW_S = 4.0  # shorter bursts are usual, such as when a node starts
@@ -25,12 +24,6 @@ def is_wait_spoiled(events: Events, start_ns: float, end_ns: float) -> bool:
     """Return whether overload took so much of a wait that the system may have needed only more time."""
     waited_s = (end_ns - start_ns) / 1e9
     return waited_s >= WINDOW_S and measure_overload_s(events, start_ns, end_ns) > MAX_HARMLESS_SHARE * waited_s
-
-
-def scale_wait(events: Events, start_ns: int, limit_s: float) -> float:
-    """Return the limit of a long wait. The load at its very end says nothing about the rest, unless overloads have spoiled that."""
-    is_spoiled = is_wait_spoiled(events, start_ns, start_ns + limit_s * 1e9)
-    return limit_s * measure_slowdown(ignores_bursts=not is_spoiled)
 
 
 def describe_overload(events: Events) -> list[str]:

@@ -15,15 +15,17 @@ from typing import TypeVar
 
 from splitbrain.harness.core.decisions.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.decisions.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
+from splitbrain.harness.core.decisions.overload import is_wait_spoiled
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import EXITED, Awaiting, NotRecovered
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Target
 from splitbrain.harness.core.secrets.masking import mask
-from splitbrain.harness.core.util.deadlines import Deadline, Scale, scale_limit
+from splitbrain.harness.core.util.deadlines import Deadline, Scale, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error
 
@@ -192,6 +194,12 @@ async def find_still_down(target: Target, cluster: Cluster, access: Callable[[st
 def start_ready_timeout(target: Target, scale: Scale | None = None) -> Deadline:
     """Start the deadline for readiness. The default grows with the machine's load; one that the user set does not."""
     return Deadline(float(target.opt["ready_timeout"]), fixed=not has_default_timeout(target), scale=scale)
+
+
+def scale_wait(events: Events, start_ns: int, limit_s: float) -> float:
+    """Return the limit of a long wait. The load at its very end says nothing about the rest, unless overloads have spoiled that."""
+    is_spoiled = is_wait_spoiled(events, start_ns, start_ns + limit_s * 1e9)
+    return limit_s * measure_slowdown(ignores_bursts=not is_spoiled)
 
 
 def has_default_timeout(target: Target) -> bool:

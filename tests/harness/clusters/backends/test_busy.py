@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from splitbrain.harness.clusters.backends import agent_link
-from splitbrain.harness.core.decisions.overload import scale_wait
+from splitbrain.harness.core.decisions.readiness import scale_wait
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
