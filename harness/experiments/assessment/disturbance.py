@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from splitbrain.harness.check.row_verdict import Try, judge_row
-from splitbrain.harness.core.decisions.overload import MAX_HARMLESS_SHARE, is_wait_spoiled, measure_overload_s
+from splitbrain.harness.core.decisions.overload import is_wait_spoiled, measure_overload_s
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.events.recovery import NotRecovered
@@ -20,7 +20,6 @@ from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.results import Results
 
 MAX_STALL_NS = 1e9  # of the clients' process; the nodes may have stood still for as long, which can set off an election
 OVERLOADED = "the machine was overloaded"
@@ -40,7 +39,7 @@ def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord
         return ""
     played = Try(attempt.part, attempt.results, record.is_cache(attempt.part.service), record.accepted)
     row = judge_row(played).row
-    why = OVERLOADED if _was_overloaded(folder / attempt.part.folder, row, attempt.results, company_since_ns) else OVER_A_LIMIT
+    why = OVERLOADED if _was_overloaded(folder / attempt.part.folder, row, company_since_ns) else OVER_A_LIMIT
     failing = _list_failing(row)
     is_any_excused = failing != _list_failing(judge_row(played._replace(part=mark_first_try(attempt.part, why))).row)
     if failing:  # without an excuse, a second try could be luckier, but would not undo what was seen
@@ -53,7 +52,7 @@ def mark_first_try(part: Part, why: str) -> Part:
     return replace(part, not_played="", is_missing=False, set_aside=why, was_overloaded=why == OVERLOADED)
 
 
-def _was_overloaded(run: Path, row: AssessedRow, results: Results, since_wall_ns: int) -> bool:
+def _was_overloaded(run: Path, row: AssessedRow, since_wall_ns: int) -> bool:
     events = read_events(run / "events.jsonl")
     started = events.first(Started)
     start_ns, end_ns = since_wall_ns - started.wall_ns if started is not None and started.wall_ns else 0, math.inf
@@ -64,30 +63,7 @@ def _was_overloaded(run: Path, row: AssessedRow, results: Results, since_wall_ns
         return True
     if row.valid is False and (wait := _find_failed_wait(events)) is not None:
         return bool(measure_overload_s(events, start_ns, wait[0])) or is_wait_spoiled(events, *wait)
-    if row.valid is True and (served_ns := _find_end_of_outages(results)) < end_ns < math.inf:
-        waits = [(served_ns, end_ns), *_list_rejoins(results)]
-        return bool(measure_overload_s(events, start_ns, served_ns)) or any(_is_distorted(events, start_ns, *wait) for wait in waits)
     return bool(measure_overload_s(events, start_ns, end_ns))
-
-
-def _is_distorted(events: Events, company_ns: float, start_ns: float, end_ns: float) -> bool:
-    return measure_overload_s(events, max(company_ns, start_ns), end_ns) > MAX_HARMLESS_SHARE * (end_ns - start_ns) / 1e9
-
-
-def _list_rejoins(results: Results) -> list[tuple[float, float]]:
-    """Return the start and the end, in ns, of each time that the table may show as `recovered`."""
-    return [(cost.to_s * 1e9, (cost.to_s + cost.rejoined_s) * 1e9) for cost in results.availability if cost.to_s and cost.rejoined_s]
-
-
-def _find_end_of_outages(results: Results) -> float:
-    """Return the time in ns after which only a wait for nodes was left: no fault was active, and clients were served. Or infinity."""
-    ends_s = []
-    for cost in results.availability:
-        ends_s.append(math.inf if cost.to_s is None else cost.to_s)
-        for outage in filter(None, (cost.writes, cost.reads)):
-            ends_s.append(outage.to_s if outage.ended else math.inf)
-            ends_s += [end_s for _, end_s in outage.others_at_s]
-    return max(ends_s, default=math.inf) * 1e9
 
 
 def _find_failed_wait(events: Events) -> tuple[int, int] | None:

@@ -120,16 +120,11 @@ def test_a_failed_wait_for_recovery_is_repeated_only_if_an_overload_can_explain_
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize(
-    ("since_s", "until_s", "has_ended", "runs"),
-    [(20, 24, True, 1), (20, 28, True, 2), (9, 13, True, 2), (11, 15, True, 2), (13, 17, True, 2), (20, 24, False, 2)],
-    ids=["in the wait", "in much of the wait", "in the failure", "in the outage", "in the rejoin", "in an outage without an end"],
-)
-def test_a_valid_row_is_repeated_only_if_an_overload_has_distorted_its_figures(lanes, since_s, until_s, has_ended, runs):
-    cost = FaultCost("n1 killed", [1], 5.0, 10.0, writes=Outage(5.0, 12.0, 7.0, 0.1, ended=has_ended), rejoined_s=6.0)
-    events = [OVERLOAD | {"since": since_s * SECOND, "time": until_s * SECOND}, SETTLE | {"time": 32 * SECOND}]
+def test_a_valid_row_is_repeated_after_an_overload_between_its_outage_and_its_recovery(lanes):
+    cost = FaultCost("n1 killed", [1], 5.0, 10.0, writes=Outage(5.0, 12.0, 7.0, 0.1), rejoined_s=6.0)
+    events = [OVERLOAD | {"since": 20 * SECOND, "time": 24 * SECOND}, SETTLE | {"time": 32 * SECOND}]
     lanes.first_try, lanes.events = {"primary-kill": {"availability": [cost]}}, {"primary-kill": events}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, runs)
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 2)
 
 
 @pytest.mark.costly
