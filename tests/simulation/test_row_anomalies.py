@@ -61,6 +61,14 @@ def test_the_wait_for_replicas_ends_with_the_time_to_step_down(tmp_path, monkeyp
 
 
 @pytest.mark.costly
+@pytest.mark.parametrize(("words", "is_found"), [((), True), (("--final-wait", "90"), False)])
+def test_a_longer_final_wait_allows_a_later_step_down(tmp_path, monkeypatch, words, is_found):
+    monkeypatch.setattr(replication, "NEWS_LAG_S", 80.0)
+    _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--rate", "10", "-o", "T=7", *words)
+    assert ("two-primaries" in part.results.counts) == is_found
+
+
+@pytest.mark.costly
 def test_a_primary_that_steps_down_late_is_only_a_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(replication, "NEWS_LAG_S", STEP_DOWN_S - 5)
     _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--final-wait", "1", "--rate", "10")

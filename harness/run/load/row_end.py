@@ -1,7 +1,8 @@
 """Waits at the end of a row for what a system may heal late: a second primary, and a replica that differs from the others.
 
 Both waits follow the final reads, so they change no other figure, and take no time unless there is something to wait for. What is still
-wrong afterwards is recorded for the checkers `two-primaries` and `replicas-differ`. The time of two primaries may be up before those reads.
+wrong afterwards is recorded for the checkers `two-primaries` and `replicas-differ`.
+If two primaries have used up their time to step down before those reads, `confirm_lasting_split` records that at once.
 """
 
 from __future__ import annotations
