@@ -12,7 +12,8 @@ from collections import deque
 MAX_BUSY = 0.95  # of the CPU; only more than that can be an overload
 RECENT_S = 2.0
 STEADY_ROW_SHARE = 0.7  # of its mean load: what is not a burst
-LEAST_ROW_SHARE = 0.3  # of its mean load, which a row keeps after its failure: it may be waiting for a broken system
+LEAST_ROW_SHARE = 0.3  # of its mean load, which a row keeps long after its failure: it may be waiting for a broken system
+ENDING_S = 10.0  # after its failure, a sound row ends within this time: with its whole load, and then the final reads and the check
 ATTACH_S = 1.5  # for so long, a row takes a whole core
 SHOWN_AFTER_S = 3.0  # by then a row has attached and its load runs
 
@@ -33,15 +34,16 @@ class Headroom:
         while self._sum_recent_s() - self._recent[0][0] >= RECENT_S:
             self._recent.popleft()
 
-    def allows(self, starts: int, rows: int, playing: int = 0, starting: int = 0, failing: int = 0) -> bool:
+    def allows(self, starts: int, rows: int, playing: int = 0, starting: int = 0, failing: int = 0, ending: int = 0) -> bool:
         """Return whether so many fit beside the recent load, which is that of the rows that are `playing` and the copies `starting`.
 
         Of those rows, so many are still `failing`. They are nearly idle in their outage, but that can end at any moment.
+        The failure of those that are `ending` has ended within the last ENDING_S.
         """
         if not self._row_busy:
             return True
         recent_busy = sum(seconds * busy for seconds, busy in self._recent) / self._sum_recent_s() if self._recent else 0.0
-        kept_share = failing * STEADY_ROW_SHARE + (playing - failing) * LEAST_ROW_SHARE
+        kept_share = failing * STEADY_ROW_SHARE + ending + (playing - failing - ending) * LEAST_ROW_SHARE
         present_busy = max(recent_busy, kept_share * self._row_busy + starting * self._start_busy)
         return present_busy + starts * self._start_busy + rows * STEADY_ROW_SHARE * self._row_busy <= MAX_BUSY
 

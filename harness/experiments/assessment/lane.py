@@ -1,4 +1,4 @@
-"""A lane is a child process that plays rows on one copy, until it is dismissed or its copy is unfit.
+"""A lane is a child process that plays rows on one copy, until it is dismissed or finds its copy unfit for the next row.
 
 A copy needs a process of its own, because it sets variables and confines the process's connections. The first lane borrows the command's
 copy; any other starts and removes its own. The command sends a lane one `Attempt` at a time, and gets the messages below. A lane has its
@@ -42,7 +42,7 @@ class Begun(NamedTuple):
 
 
 class Played(NamedTuple):
-    """Its row is over, perhaps by an interruption. If it stays although its copy is `unfit`, that suits only the rows in sequence."""
+    """Its row is over, perhaps by an interruption. A copy that is `unfit` suits only the rows in sequence, if any."""
 
     attempt: Attempt
     unfit: Unfit | None = None
@@ -161,21 +161,17 @@ def _make_player(brief: Brief, connection: Connection) -> Player:
 
 
 def _play_rows(player: Player, connection: Connection) -> None:
-    """Play what the command sends. A copy is never replaced here, since the command decides when there is room for a start."""
-    if player.unfit is None:
-        _tell(connection, Ready())
-    is_usable = player.unfit is None
-    while is_usable and (attempt := _await_order(connection)) is not None:
-        if not player.is_fit_for(attempt.part):
-            break
+    """Play what the command sends. It also decides when there is room to remove a copy that a row has spoiled, and to start another."""
+    if player.unfit is not None:
+        _tell(connection, Leaving(player.unfit))
+        return
+    _tell(connection, Ready())
+    while (attempt := _await_order(connection)) is not None and player.is_fit_for(attempt.part):
         try:
             player.play_row(attempt)
         except KeyboardInterrupt:
             _tell(connection, Played(attempt))
             raise
-        is_usable = player.unfit is None or bool(player.failed_over)
-        if not is_usable:  # first, so that it gets no further row
-            _tell(connection, Leaving(player.unfit))
         _tell(connection, Played(attempt, player.unfit))
     _tell(connection, Leaving(player.unfit))
 

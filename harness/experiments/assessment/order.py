@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.store.assessment import Part
+from splitbrain.harness.store.assessment import AssessedService, Part
 
 # Played one at a time, these two follow each other on a copy. That can decide the second: a Sentinel that has restarted knows its primary
 # only by the address in its file. The second is also the row that may take longest, since it waits for cached addresses to expire.
@@ -23,6 +23,14 @@ def restarts_project(part: Part) -> bool:
     """Return whether a row restarts all containers, which loads the machine like the start of a copy."""
     failure = find_failure(part.failure)
     return failure is not None and failure.expects is Expectation.RETURN
+
+
+def causes_failover(part: Part, services: Sequence[AssessedService]) -> bool:
+    """Return whether another node should take over in this row. Its timers and its election must not compete with the start of a copy."""
+    failure = find_failure(part.failure)
+    if failure is None or any(service.name == part.service and service.no_takeover for service in services):
+        return False
+    return failure.expects is Expectation.TAKEOVER or failure.starts_from is not None
 
 
 def list_heirs(waiting: Sequence[Part], failed_over: str) -> list[Part]:

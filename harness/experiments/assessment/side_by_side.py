@@ -26,7 +26,7 @@ from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
 from splitbrain.harness.experiments.assessment import lane_leftovers
 from splitbrain.harness.experiments.assessment.disturbance import OVERLOADED, explain_disturbance
-from splitbrain.harness.experiments.assessment.headroom import ATTACH_S, SHOWN_AFTER_S, Headroom
+from splitbrain.harness.experiments.assessment.headroom import ATTACH_S, ENDING_S, RECENT_S, SHOWN_AFTER_S, Headroom
 from splitbrain.harness.experiments.assessment.lane import (
     Begun,
     Brief,
@@ -39,7 +39,7 @@ from splitbrain.harness.experiments.assessment.lane import (
     work_on_own_copy,
 )
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs, restarts_project
+from splitbrain.harness.experiments.assessment.order import causes_failover, choose_row_of_lane, is_sequel, list_heirs, restarts_project
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.assessment.room import Room, WorkMeter
@@ -62,8 +62,8 @@ class LaneState:
     company_ns   the wall clock when that row first had company
     began_at     the time.monotonic() at which it got that row
     peak_at      the time.monotonic() at which the peak of its row has begun; infinity while that is yet to come
-    is_failing   no node of its row has begun to rejoin
-    unfit        why its copy suits only the rows that start from a failover
+    healed_at    the time.monotonic() at which a node of its row began to rejoin; infinity until then
+    unfit        why its copy suits no further row, or only those that start from a failover
     """
 
     lane: Lane
@@ -73,7 +73,7 @@ class LaneState:
     began_at: float = 0.0
     is_ready: bool = False
     is_leaving: bool = False
-    is_failing: bool = False
+    healed_at: float = math.inf
     row: Part | None = None
     last_row: Part | None = None
     folder: str = ""
@@ -84,6 +84,16 @@ class LaneState:
     def is_idle(self) -> bool:
         """Whether it neither plays a row, nor starts or removes its copy."""
         return self.is_ready and self.row is None and not self.is_leaving
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether it plays a row of which no node has begun to rejoin."""
+        return self.row is not None and self.healed_at == math.inf
+
+    @property
+    def is_restarting(self) -> bool:
+        """Whether its row restarts all containers, and is not yet past that."""
+        return self.row is not None and restarts_project(self.row) and time.monotonic() < self.healed_at + SHOWN_AFTER_S
 
     @property
     def is_starting(self) -> bool:
@@ -102,6 +112,7 @@ class SideBySide:
         self._may_start = True
         self._interruptions = 0
         self._reduced_ns = 0  # the wall clock when an overload last took a copy away
+        self._ready_at = -math.inf  # the time.monotonic() at which the last start ended
         self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_busy)
         self._cores = min(count_cores(), read_cpu_quota())
         # Restarting or removing a copy takes a core for each container. That loads the machine like a start only if it takes them all.
@@ -153,6 +164,11 @@ class SideBySide:
     def _is_copy_starting(self) -> bool:
         return any(state.is_starting for state in self._states)
 
+    def _is_start_in_load(self) -> bool:
+        """Return whether a copy is starting, or has started so recently that the measured load says nothing about room for the next."""
+        is_recent = self._is_measured and self._is_playing() and time.monotonic() - self._ready_at < RECENT_S + TICK_S
+        return is_recent or self._is_copy_starting()
+
     def _has_room_for(self, is_start: bool) -> bool:
         """Return whether a further start, or else a further row, fits beside what is going on."""
         starting = sum(state.is_starting or (state.is_leaving and self._is_large) for state in self._states)
@@ -167,16 +183,25 @@ class SideBySide:
         unseen = [state.row for state in playing if state.row is not None and state not in seen]
         are_starts = [is_start, *map(self._is_like_start, unseen)]
         failing = sum(state.is_failing for state in seen)
-        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(seen), starting, failing)
+        ending = sum(0 <= now - state.healed_at < ENDING_S for state in seen)
+        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(seen), starting, failing, ending)
 
     def _is_like_start(self, row: Part) -> bool:
         return self._is_large and restarts_project(row)
 
     def _has_room_for_copy(self) -> bool:
         """Return whether another copy may start. While no row can be disturbed, there may be one start more than there are cores."""
+        failing = [state.row for state in self._states if state.row is not None and state.is_failing]
+        if any(causes_failover(row, self._logbook.record.services) for row in failing):
+            return False
         if self._is_playing():
             return self._has_room_for(is_start=True)
         return sum(state.is_starting for state in self._states) <= self._cores
+
+    def _has_room_for_removal(self) -> bool:
+        """Alone, a removal is too short to be an overload. It can make one of the restart of a project, or of another removal."""
+        has_burst = any(state.is_restarting or state.is_leaving for state in self._states)
+        return not (has_burst and self._is_playing()) or self._has_room_for(is_start=self._is_large)
 
     def _steer(self) -> None:
         """Start another lane if there is room, and give each its next order."""
@@ -203,24 +228,25 @@ class SideBySide:
         self._measured_at = time.monotonic()
         self._headroom.add(*self._meter.measure())
         for state in self._states:
-            if state.row is not None and state.is_failing and state.folder and self._has_restarted(state.folder):
-                state.is_failing = False
-                state.peak_at = min(state.peak_at, time.monotonic())
+            if state.is_failing and state.folder and self._has_restarted(state.folder):
+                state.healed_at = time.monotonic()
+                state.peak_at = min(state.peak_at, state.healed_at)
 
     def _has_restarted(self, run: str) -> bool:
         return read_events(self._logbook.folder / run / "events.jsonl").has(Rejoining)
 
     def _employ(self, state: LaneState) -> None:
         rows = self._list_open_rows(state)
-        if state.unfit is not None and not (rows := list_heirs(rows, state.unfit.failed_over)):
-            self._note_leaving(state, state.unfit, "")
+        if state.unfit is not None:
+            rows = list_heirs(rows, state.unfit.failed_over)
         is_needed = state.is_borrowed or any(is_sequel(row, state.last_row) for row in rows)
         is_surplus = len(self._list_staying()) > self._copies and not is_needed
         if not rows or is_surplus:
-            state.is_leaving = True
-            state.lane.send(None)
+            if self._has_room_for_removal():
+                self._note_leaving(state, state.unfit, "")
+                state.lane.send(None)
             return
-        if self._is_copy_starting() and self._is_lane_wanted():  # a row would keep the next start from having room
+        if self._is_start_in_load() and self._is_lane_wanted():  # a row would keep the next start from having room
             return
         if not (rows := self._list_fitting(rows)):
             return
@@ -228,7 +254,7 @@ class SideBySide:
         row = choose_row_of_lane(rows, state.last_row, may_lack_room)
         state.row = state.last_row = row
         state.folder, state.company_ns = "", None
-        state.began_at, state.is_failing = time.monotonic(), True
+        state.began_at, state.healed_at = time.monotonic(), math.inf
         state.peak_at = math.inf if self._is_like_start(row) else time.monotonic()
         self._taken.add((row.service, row.failure))
         self._logbook.begin_row(row)
@@ -286,7 +312,7 @@ class SideBySide:
     def _handle(self, state: LaneState, message: Message) -> None:
         match message:
             case Ready():
-                state.is_ready = True
+                state.is_ready, self._ready_at = True, time.monotonic()
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)

@@ -46,6 +46,12 @@ def test_rows_in_their_outage_keep_the_room_that_its_end_needs():
     assert headroom.allows(0, 1, playing=5, failing=3)
 
 
+def test_rows_that_are_ending_keep_their_whole_share():
+    headroom = make_headroom([0.1, 0.1])
+    assert headroom.allows(0, 1, playing=3, ending=3) and not headroom.allows(0, 1, playing=4, ending=4)
+    assert headroom.allows(0, 1, playing=4, ending=2)
+
+
 def test_a_start_keeps_its_room_through_a_quiet_moment():
     headroom = make_headroom([0.1, 0.1])
     assert headroom.allows(0, 2, starting=1) and not headroom.allows(0, 3, starting=1)
