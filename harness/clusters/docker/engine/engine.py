@@ -132,6 +132,11 @@ class Engine:
         return "start Docker (systemctl start docker, or Docker Desktop), or set DOCKER_HOST; without Docker: --cluster local"
 
     @functools.cached_property
+    def _info(self) -> Mapping[str, Any]:
+        """For each such request, the Engine runs several programs to learn their versions."""
+        return dict(self.api.info())
+
+    @functools.cached_property
     def is_podman(self) -> bool:
         """True if the Engine is Podman."""
         return any("podman" in each["Name"].lower() for each in self.api.version().get("Components") or ())
@@ -139,28 +144,28 @@ class Engine:
     @functools.cached_property
     def machine(self) -> str:
         """The architecture of the Engine's host, as `uname -m` prints it."""
-        name = str(self.api.info().get("Architecture") or "")
+        name = str(self._info.get("Architecture") or "")
         return {"amd64": "x86_64", "arm64": "aarch64"}.get(name, name)  # Podman has Go's names
 
     @functools.cached_property
     def is_rootless(self) -> bool:
         """True if the Engine runs as an ordinary user."""
-        return any("name=rootless" in each for each in self.api.info().get("SecurityOptions") or ())
+        return any("name=rootless" in each for each in self._info.get("SecurityOptions") or ())
 
     @functools.cached_property
     def hides_addresses(self) -> bool:
         """True if the containers' networks are in a virtual machine or a user's namespace. Here their addresses may be other hosts'."""
-        return not is_linux() or self.is_rootless or "Docker Desktop" in str(self.api.info().get("OperatingSystem"))
+        return not is_linux() or self.is_rootless or "Docker Desktop" in str(self._info.get("OperatingSystem"))
 
     @functools.cached_property
     def remaps_users(self) -> bool:
         """True if root in a container is another user on the host (the daemon's `userns-remap`)."""
-        return any("name=userns" in each for each in self.api.info().get("SecurityOptions") or ())
+        return any("name=userns" in each for each in self._info.get("SecurityOptions") or ())
 
     @functools.cached_property
     def has_cpu_shares(self) -> bool:
         """True if containers can have CPU weights."""
-        return bool(self.api.info().get("CPUShares"))
+        return bool(self._info.get("CPUShares"))
 
     def read_clock(self) -> float:
         """Return the Unix time on the Engine's clock, which in a virtual machine or on another host may be far from ours."""
