@@ -16,6 +16,7 @@ from splitbrain.harness.core.decisions.retries import format_retry_hint
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.records.coordination import Coordination
 from splitbrain.harness.core.settings.urls import is_by_url
@@ -304,6 +305,8 @@ async def _explain_unlogged_loss(node: Node, site: Site, options: Mapping[str, A
 
 async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
     """Return whether rows are changing in any database, or another client is connected and so might write later."""
+    if with_defaults(site, SiteDefaults).is_copy:  # their writes need no protection, so they are not worth the wait
+        return False
     access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     before = await ask(access, CHANGED_ROWS_SQL)
     await asyncio.sleep(WRITE_SAMPLE_S)

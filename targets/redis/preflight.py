@@ -14,6 +14,7 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.settings.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -68,11 +69,11 @@ async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
     sentinel_views = {node.name: await read_monitored_primary(site, options, node) for node in sentinel_nodes(site, options)}
     down_ms = max((int(each["down-after-milliseconds"]) for each in sentinel_views.values() if each), default=0)
     key_count = sum(_count_keys(infos[node.name]) for node in primaries)
-    has_other_writers = await _has_other_writers(primaries, site, options, infos)
     access = Access(nodes[0], site, options, scale_limit(QUERY_TIMEOUT_S))
     has_sentinels = bool(sentinel_views) or await members.is_monitored(access, infos[nodes[0].name])
     candidates = nodes if has_sentinels else primaries  # a replica that restarted empty may be promoted
-    destructive = _find_destructive_faults(infos, candidates, has_other_writers and has_sentinels) if key_count else {}
+    may_lose_writes = has_sentinels and await _has_other_writers(primaries, site, options, infos)
+    destructive = _find_destructive_faults(infos, candidates, may_lose_writes) if key_count else {}
     if key_count:
         destructive = await _find_temporary_persistence(candidates, site, options, infos) | destructive
     survey = _build_survey(infos, key_count, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views))
@@ -298,8 +299,8 @@ async def _check_write_permission(node: Node, site: Site, options: Mapping[str, 
 
 
 async def _has_other_writers(primaries: list[Node], site: Site, options: Mapping[str, Any], before: InfoByNode) -> bool:
-    """Return whether other clients are changing the data."""
-    if not any(_count_keys(before[node.name]) for node in primaries):
+    """Return whether other clients are changing the data. That takes a second to see, and on a copy their writes need no protection."""
+    if with_defaults(site, SiteDefaults).is_copy or not any(_count_keys(before[node.name]) for node in primaries):
         return False
     await asyncio.sleep(WRITE_SAMPLE_S)
     now = {node.name: await _inspect_server(node, site, options) for node in primaries}

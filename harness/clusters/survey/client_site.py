@@ -23,6 +23,7 @@ class ClientSite:
     """A `Site` that supports only clients. `exec` is set if commands can be run in its nodes."""
 
     exec: CommandRunner | None = None
+    is_copy = False
 
     def __init__(self, nodes: Sequence[Node], options: Mapping[str, Any], lookup: EndpointLookup, run_id: str = "") -> None:
         self.nodes, self.options, self.run_id, self._lookup = nodes, options, run_id, lookup

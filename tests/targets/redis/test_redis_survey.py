@@ -30,6 +30,22 @@ async def test_the_survey_reports_the_persistence_and_the_data_folder(monkeypatc
     assert survey.data_folders == {"n1": ("/data",)}
 
 
+@pytest.mark.parametrize(("is_copy", "is_monitored", "is_watched"), [(False, True, True), (False, False, False), (True, True, False)])
+async def test_other_writers_are_watched_only_if_a_failover_could_harm_them(monkeypatch, is_copy, is_monitored, is_watched):
+    info = {"role": "master", "connected_slaves": "0", "aof_enabled": "1", "redis_version": "7.0.15", "db0": "keys=5,expires=0"}
+    infos = AsyncMock(side_effect=[{**info, "master_repl_offset": offset, "rdb_changes_since_last_save": offset} for offset in "12"])
+    monkeypatch.setattr(preflight, "_inspect_server", infos)
+    monkeypatch.setattr(preflight, "WRITE_SAMPLE_S", 0)
+    monkeypatch.setattr(preflight, "_add_limits", AsyncMock(side_effect=lambda survey, *_: survey))
+    for name, answer in {"is_monitored": is_monitored, "find_absent_servers": (), "find_absent_sentinels": ()}.items():
+        monkeypatch.setattr(members, name, AsyncMock(return_value=answer))
+    site = ClientSite([Node("n1", 0, instance=Instance("Redis", ports={"client": 6379}))], read_target_options(Redis, {}), None)
+    site.is_copy = is_copy
+    survey = await preflight.inspect_redis(site, site.options)
+    assert infos.await_count == 1 + is_watched
+    assert bool(survey.endangered_by) is is_watched
+
+
 def describe_server(save=DEFAULT_SNAPSHOTS, **info):
     return ServerFacts("db", {"aof_enabled": "0", "redis_version": "7.0.15", **info}, {"save": save}, [], [])
 

@@ -41,9 +41,11 @@ _announced: set[str] = set()  # a project that is starting is inspected many tim
 class Project:
     """A project's running `nodes`, its other containers with the reason for each (`left_out`), and each node's facts (`seen`)."""
 
-    def __init__(self, engine: Engine, endpoints: Endpoints, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer]) -> None:
+    def __init__(
+        self, engine: Engine, endpoints: Endpoints, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer], is_copy: bool
+    ) -> None:
         self.nodes, self.left_out, self._engine = nodes, left_out, engine
-        self._endpoints = endpoints
+        self._endpoints, self._is_copy = endpoints, is_copy
         register_container_secrets(engine, [node.label for node in nodes])
         self.seen: Mapping[str, Container] = inspect_containers(engine, nodes, with_data=True)
 
@@ -63,7 +65,7 @@ class Project:
             return self._endpoints.endpoint(node.name, port)
 
         site = ClientSite(nodes, options, find_endpoint)
-        site.exec = self._exec
+        site.exec, site.is_copy = self._exec, self._is_copy
         return site
 
     async def _exec(self, node: str, argv: Sequence[str], timeout_s: float, env: Mapping[str, str]) -> Completed:
@@ -95,14 +97,15 @@ class Project:
 async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
-    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid(), is_copy=attach.copy is not None)
+    is_copy = attach.copy is not None
+    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid(), is_copy=is_copy)
     try:
         _announce_engine(engine)
         if must_run:
             nodes, left_out = await asyncio.to_thread(select_containers, engine, attach)
         else:
             nodes, left_out = await asyncio.to_thread(find_nodes, engine, attach, False), []
-        yield await asyncio.to_thread(Project, engine, endpoints, nodes, left_out)
+        yield await asyncio.to_thread(Project, engine, endpoints, nodes, left_out, is_copy)
     finally:
         await asyncio.to_thread(endpoints.close)
         engine.close()
