@@ -36,7 +36,7 @@ from splitbrain.harness.core.decisions.readiness import (
 )
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.events.cluster import Figures, HostLost, LeftBehind, NodesApart, NotRemoved, Versions
+from splitbrain.harness.core.events.cluster import HostLost, LeftBehind, NodesApart, NotRemoved
 from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.events.faults import Traced, TracedStartFailed
 from splitbrain.harness.core.events.load import ClientsConfigured
@@ -47,10 +47,9 @@ from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
 from splitbrain.harness.core.protocols.site import Access, Node
-from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
+from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
 from splitbrain.harness.core.util.user_code import call_hook
@@ -72,6 +71,7 @@ from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.run.watchers.assertion_reader import collect_assertions
 from splitbrain.harness.run.watchers.clock_offsets import watch_clocks
 from splitbrain.harness.run.watchers.node_follower import describe_nodes
+from splitbrain.harness.run.watchers.node_reports import record_metrics, record_versions
 from splitbrain.harness.run.watchers.status_sampler import sample_statuses
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
@@ -81,7 +81,6 @@ from splitbrain.harness.store.resolve import check_fit
 from splitbrain.harness.store.runs import choose_run_label
 
 T = TypeVar("T")
-FIGURES_LIMIT_S = 2.0
 UP_LIMIT_S, DOWN_LIMIT_S = 120.0, 90.0
 
 
@@ -269,7 +268,7 @@ class _Orchestrator:
             limit_s = UP_LIMIT_S + 2 * float(loaded.target.opt["ready_timeout"])
             await self._run_with_deadline(limit_s, application.bring_up(self.folder), f"{application.name} was not set up")
         # Versions and settings can only be read from running nodes. The settings may change which model the target promises.
-        await self._record_versions(serving)
+        await record_versions(self.running, serving, self.events.emit)
         updating = update_promise(self.setup, loaded.access(load_nodes[0]), self.events.emit)
         self.setup = await self._run_with_deadline(UP_LIMIT_S, updating, "the settings were not read")
         routes = None
@@ -309,7 +308,7 @@ class _Orchestrator:
         finally:
             clock_task.cancel()
         if not self.interrupted:
-            await self._record_metrics()
+            await record_metrics(self.running, self.events.emit)
 
     async def _open_proxy_probe(self, serving: Sequence[str]) -> ProxyProbe | None:
         """Return a probe that has seen all proxies serve, if the row restarts them."""
@@ -391,27 +390,6 @@ class _Orchestrator:
 
         steps = read_steps(self.plan.steps, names)
         await StepRunner(steps, names, workload, open_client, self.events, self.folder, self.view.on_op).run(self.stop)
-
-    async def _record_metrics(self) -> None:
-        """Record each node's metrics as an event, skipping nodes that do not answer."""
-        if type(self.target).figures is Target.figures:
-            return
-        for node in self.cluster.nodes:
-            with contextlib.suppress(Exception):  # only for the report, not for the verdict
-                metrics = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
-                self.events.emit(Figures(node.name, figures=dict(metrics)))
-
-    async def _record_versions(self, names: Sequence[str]) -> None:
-        """Record the version that each node reports, skipping nodes that do not answer."""
-        if type(self.target).version is Target.version:
-            return
-        versions = await asyncio.gather(*(self._query_version(name) for name in names))
-        self.events.emit(Versions({name: version for name, version in zip(names, versions, strict=True) if version}))
-
-    async def _query_version(self, node: str) -> str:
-        with contextlib.suppress(Exception):  # only for the report, not for the verdict
-            return str(await asyncio.wait_for(call_hook(self.target.version, self.access(node)), scale_limit(FIGURES_LIMIT_S)))
-        return ""
 
     async def _await_recovery(self) -> list[NotRecovered]:
         # If a fault excuses the exits, the verdict depends on the other nodes, which therefore get their full time.
