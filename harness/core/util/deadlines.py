@@ -21,6 +21,7 @@ Scale = Callable[[float], float]  # returns a time limit for the present load
 SLOWDOWN_VARIABLE = "SPLITBRAIN_SLOWDOWN"
 MAX_SLOWDOWN = 10.0
 NORMAL_LOAD = 2.0  # runnable processes per CPU that the unscaled limits allow for
+MAX_BURST_S = 10.0  # what one reading of the present load may add to a deadline that has expired
 
 
 def measure_load() -> float:
@@ -61,12 +62,12 @@ def scale_limit(limit_s: float) -> float:
 class Deadline:
     """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`.
 
-    `scale` replaces `scale_limit` in that.
+    `scale` returns that extended limit. By default, a burst of load adds only a little, and the load is then read again.
     """
 
     def __init__(self, limit_s: float, fixed: bool = False, scale: Scale | None = None) -> None:
         self._start, self._unscaled_s, self._fixed = clock.monotonic(), limit_s, fixed
-        self._scale = scale or scale_limit
+        self._scale = scale or self._scale_by_load
         self.limit_s = limit_s
 
     def left(self) -> float:
@@ -74,6 +75,10 @@ class Deadline:
         if not self._fixed and clock.monotonic() >= self._start + self.limit_s:
             self.limit_s = max(self.limit_s, self._scale(self._unscaled_s))
         return max(0.0, self._start + self.limit_s - clock.monotonic())
+
+    def _scale_by_load(self, limit_s: float) -> float:
+        for_burst_s = min(scale_limit(limit_s), clock.monotonic() - self._start + MAX_BURST_S)
+        return max(for_burst_s, limit_s * measure_slowdown(ignores_bursts=True))
 
     async def wait(self, *futures: asyncio.Future[Any]) -> None:
         """Wait until one of the futures is done, or the time is up."""

@@ -28,6 +28,7 @@ def load(monkeypatch):
     value = [0.0]
     monkeypatch.delenv(deadlines.SLOWDOWN_VARIABLE, raising=False)
     monkeypatch.setattr(deadlines, "measure_load", lambda: value[0])
+    monkeypatch.setattr(deadlines, "measure_mean_load", lambda: 0.0)
     monkeypatch.setattr(deadlines.os, "cpu_count", lambda: 2)
     return value
 
@@ -59,6 +60,19 @@ def test_a_deadline_is_extended_by_load_that_begins_after_its_start(load):
             await deadline.run(step)
         assert deadline.limit_s == 30 and step.cancelled()
 
+    virtual_time.run(main)
+
+
+@pytest.mark.parametrize(("mean", "burst_ends_s", "limit_s"), [(3, 91, 100), (3, 115, 120), (3, 999, 270), (12, 91, 270)])
+def test_a_burst_extends_a_deadline_only_while_it_lasts(load, monkeypatch, mean, burst_ends_s, limit_s):
+    async def main():
+        asyncio.get_running_loop().call_later(burst_ends_s, load.__setitem__, 0, mean)
+        deadline = deadlines.Deadline(90)
+        await deadline.wait(asyncio.Future())
+        assert deadline.limit_s == pytest.approx(limit_s)
+
+    load[0] = 12
+    monkeypatch.setattr(deadlines, "measure_mean_load", lambda: mean)
     virtual_time.run(main)
 
 
