@@ -26,7 +26,7 @@ def restarts_project(part: Part) -> bool:
 
 
 def causes_failover(part: Part, services: Sequence[AssessedService]) -> bool:
-    """Return whether another node should take over in this row. Its timers and its election must not compete with the start of a copy."""
+    """Return whether another node should take over in this row. The first seconds of a start could delay its election."""
     failure = find_failure(part.failure)
     if failure is None or any(service.name == part.service and service.no_takeover for service in services):
         return False

@@ -86,6 +86,11 @@ class LaneState:
         return self.is_ready and self.row is None and not self.is_leaving
 
     @property
+    def is_broken(self) -> bool:
+        """Whether a row has left its copy unhealthy. That may take any share of the CPU, even without a load."""
+        return self.unfit is not None and not self.unfit.is_routine
+
+    @property
     def is_failing(self) -> bool:
         """Whether it plays a row of which no node has begun to rejoin."""
         return self.row is not None and self.healed_at == math.inf
@@ -212,7 +217,7 @@ class SideBySide:
         self._measure_load()
         while self._is_lane_wanted() and self._has_room_for_copy():
             self._start_lane(is_borrowed=False)
-        for state in self._list_staying():
+        for state in sorted(self._list_staying(), key=lambda state: state.unfit is None):  # a spoiled copy goes before a row begins
             if state.is_idle:
                 self._employ(state)
             elif state.is_starting and not self._list_open_rows():  # its copy would come too late
@@ -272,7 +277,7 @@ class SideBySide:
         """Even an idle copy may tip the load. But a row that restarts the project often overloads a small machine by itself."""
         others = [other for other in self._states if other is not state]
         if state.row is not None and restarts_project(state.row):
-            return not all(other.is_idle for other in others)
+            return any(not other.is_idle or other.is_broken for other in others)
         return bool(others)
 
     def _is_lane_wanted(self) -> bool:
@@ -342,7 +347,7 @@ class SideBySide:
         state.is_leaving = True
         if error:
             self._stop_starting(error)
-        if state.is_borrowed and (unfit is not None or error):
+        if state.is_borrowed and (unfit is not None or state.unfit is not None or error):
             self.unfit = GIVEN_UP
 
     def _bury(self, state: LaneState) -> None:

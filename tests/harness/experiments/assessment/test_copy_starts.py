@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain.harness.experiments.assessment import side_by_side
-from splitbrain.harness.experiments.assessment.lane import Ready
+from splitbrain.harness.experiments.assessment.lane import Leaving, Ready
 from splitbrain.harness.experiments.assessment.player import Unfit
 from splitbrain.harness.experiments.assessment.room import Room
 from splitbrain.harness.store.assessment import AssessedService, Part
@@ -96,3 +96,34 @@ def test_a_spoiled_copy_is_not_removed_during_a_restart_that_fills_the_machine(m
     machine.has_healed = True
     machine.wait(4)
     machine.lanes[1].send.assert_called_once_with(None)
+
+
+def test_a_spoiled_copy_is_removed_before_a_restart_begins_on_another(monkeypatch):
+    machine = Machine(monkeypatch, "clock-step", start_busy=0.8)
+    period = machine.period
+    period._start_lane(is_borrowed=False)
+    machine.finish_start()
+    period._is_large, period._may_start = True, False
+    period._states[0].row, period._states[1].unfit = None, Unfit("it is broken")
+    period._logbook.list_waiting.return_value = [Part("db", "reboot", "")]
+    machine.wait(5)
+    assert period._states[0].row is None
+    machine.lanes[1].send.assert_called_once_with(None)
+
+
+@pytest.mark.parametrize(("unfit", "has_company"), [(None, False), (Unfit("changed", is_routine=True), False), (Unfit("broken"), True)])
+def test_an_idle_copy_can_disturb_a_restart_only_if_it_is_broken(monkeypatch, unfit, has_company):
+    machine = Machine(monkeypatch, "reboot")
+    machine.period._start_lane(is_borrowed=False)
+    machine.finish_start()
+    restarting, idle = machine.period._states
+    idle.unfit = unfit
+    assert machine.period._has_company(restarting) is has_company
+
+
+def test_the_command_learns_that_its_copy_is_spoiled_if_that_lane_is_interrupted_before_its_dismissal(monkeypatch):
+    period = Machine(monkeypatch, "reboot").period
+    (borrowed,) = period._states
+    borrowed.row, borrowed.unfit = None, Unfit("it is broken")
+    period._handle(borrowed, Leaving())
+    assert period.unfit is not None
