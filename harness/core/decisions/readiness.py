@@ -71,9 +71,9 @@ async def retry_hook(target: Target, name: str, cluster: Cluster, folder: Path) 
         return
     deadline, last_error = start_ready_timeout(target), "it did not return"
     had_all_exited = False
-    while left_s := deadline.left():
+    while deadline.left():
         try:
-            await asyncio.wait_for(call_hook(getattr(target, name), make_target_site(cluster)), left_s)
+            await deadline.run(call_hook(getattr(target, name), make_target_site(cluster)))
         except SplitbrainError:
             raise
         except Exception as error:  # a node may still be starting

@@ -77,7 +77,7 @@ class Deadline:
         return max(0.0, self._start + self.limit_s - clock.monotonic())
 
     def _scale_by_load(self, limit_s: float) -> float:
-        for_burst_s = min(scale_limit(limit_s), clock.monotonic() - self._start + MAX_BURST_S)
+        for_burst_s = min(scale_limit(limit_s), round(clock.monotonic() - self._start + MAX_BURST_S))
         return max(for_burst_s, limit_s * measure_slowdown(ignores_bursts=True))
 
     async def wait(self, *futures: asyncio.Future[Any]) -> None:

@@ -2,11 +2,13 @@
 
 import asyncio
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.clusters.backends import agent_link
-from splitbrain.harness.core.decisions.readiness import scale_wait
+from splitbrain.harness.core.decisions import readiness
+from splitbrain.harness.core.decisions.readiness import retry_hook, scale_wait
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
@@ -74,6 +76,21 @@ def test_a_burst_extends_a_deadline_only_while_it_lasts(load, monkeypatch, mean,
     load[0] = 12
     monkeypatch.setattr(deadlines, "measure_mean_load", lambda: mean)
     virtual_time.run(main)
+
+
+def test_a_slow_hook_is_not_restarted_while_its_deadline_is_extended(load, monkeypatch):
+    calls = []
+
+    class Slow:
+        async def set_up(self, site):
+            calls.append(site)
+            await asyncio.sleep(55)
+
+    load[0] = 12
+    monkeypatch.setattr(readiness, "start_ready_timeout", lambda _: deadlines.Deadline(30))
+    monkeypatch.setattr(readiness, "make_target_site", lambda cluster: cluster)
+    virtual_time.run(lambda: retry_hook(Slow(), "set_up", SimpleNamespace(nodes=[]), None))
+    assert len(calls) == 1
 
 
 @pytest.mark.parametrize(("step_s", "stop_s", "ends_s", "finished"), [(3, 99, 3, True), (30, 99, 11, False), (30, 5, 6, False)])
