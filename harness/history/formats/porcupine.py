@@ -35,7 +35,7 @@ _LOGGED = re.compile(rb"\s*(?:\d{4}-\d\d-\d\d\S*\s\S+\s+)?(?:INFO|WARN|ERROR|DEB
 _JSON = re.compile(rb'\s*\{"@timestamp"')
 _JSON_LOGGER = re.compile(r'"jepsen\.(?:util|print)"|"message": ?"\d+\\t:')
 _OLD_LOG_PREFIX = re.compile(rb"INFO\s+jepsen\.util - ")
-_MESSAGE = re.compile(r"\bjepsen\.(?:util|print)(?:\s-|:)?\s+")
+_MESSAGE = re.compile(r"jepsen\.(?<!\wjepsen\.)(?:util|print)(?:\s-|:)?\s+")  # a leading \b would make the search much slower
 _OP = re.compile(r"\s*(\S+)\s+:(\w+)\s+(\S.*?)\s*$", re.S)
 _SCALAR = r'(?:nil|0|-?[1-9]\d{0,17}|"[\w:.-]*"|:(?!timed-out)[a-z][a-z-]*)'
 _ITEM = rf"\[{{0,4}}{_SCALAR}\]{{0,4}}"
@@ -171,7 +171,8 @@ def _iter_candidate_lines(data: bytes) -> Iterator[_Line]:
                 yield _Line(number, text, None, False)
         elif (message := _MESSAGE.search(text)) is not None:
             date = _DATE.search(text, 0, message.start())
-            yield _Line(number, text[message.end() :], date[0] if date else None, _OLD_LOG_PREFIX.match(text.encode()) is not None)
+            is_old = text.startswith("INFO") and _OLD_LOG_PREFIX.match(text.encode()) is not None
+            yield _Line(number, text[message.end() :], date[0] if date else None, is_old)
 
 
 def _parse_operation(line: _Line) -> RawOp | None:

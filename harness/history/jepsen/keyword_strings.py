@@ -14,9 +14,11 @@ from typing import Any
 from splitbrain.harness.history.raw_ops import is_nemesis
 
 _STRING = re.compile(rb'"((?:[^"\\]++|\\.)*+)"|\\.|;[^\n]*', re.S)  # characters and comments match too, so that their quotes do not count
-_KEYWORD = re.compile(rb""":([^\s,;"\[\](){}\\]+)""")
+_NAME = rb"""([^\s,;"\[\](){}\\]+)"""
+_KEYWORD = re.compile(b":" + _NAME)
 _LOG_STRING = re.compile(rb'"([^"\\]+)"')
-_LOG_KEYWORD = re.compile(rb"(?<=[\s\[(])(?<!, )" + _KEYWORD.pattern)  # map keys follow a brace or a comma
+# Map keys follow a brace or a comma. The colon comes first, since a search is much faster if it begins with a literal.
+_LOG_KEYWORD = re.compile(rb":(?<=[\s\[(]:)(?<!, :)" + _NAME)
 MAX_DIRECT_SEARCHES = 20  # up to this many strings, searching for each is faster than listing all keywords
 VALUE_FIELDS = ("key", "value")
 EXEMPT_NAMES = frozenset(
