@@ -12,7 +12,7 @@ from collections import deque
 MAX_BUSY = 0.95  # of the CPU; only more than that can be an overload
 RECENT_S = 2.0
 STEADY_ROW_SHARE = 0.7  # of its mean load: what is not a burst
-LEAST_ROW_SHARE = 0.3  # of its mean load, which a row keeps long after its failure: it may be waiting for a broken system
+LEAST_ROW_SHARE = 0.4  # of its mean load, which a row keeps long after its failure: it may be waiting for a broken system
 ENDING_S = 10.0  # after its failure, a sound row ends within this time: with its whole load, and then the final reads and the check
 ATTACH_S = 1.5  # for so long, a row takes a whole core
 SHOWN_AFTER_S = 3.0  # by then a row has attached and its load runs

@@ -25,6 +25,12 @@ def restarts_project(part: Part) -> bool:
     return failure is not None and failure.expects is Expectation.RETURN
 
 
+def restarts_services(part: Part) -> bool:
+    """Return whether a row restarts several services at once. One that starts from an earlier failure does, if not always all."""
+    failure = find_failure(part.failure)
+    return restarts_project(part) or (failure is not None and failure.starts_from is not None)
+
+
 def causes_failover(part: Part, services: Sequence[AssessedService]) -> bool:
     """Return whether another node should take over in this row. The first seconds of a start could delay its election."""
     failure = find_failure(part.failure)

@@ -39,7 +39,14 @@ from splitbrain.harness.experiments.assessment.lane import (
     work_on_own_copy,
 )
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.experiments.assessment.order import causes_failover, choose_row_of_lane, is_sequel, list_heirs, restarts_project
+from splitbrain.harness.experiments.assessment.order import (
+    causes_failover,
+    choose_row_of_lane,
+    is_sequel,
+    list_heirs,
+    restarts_project,
+    restarts_services,
+)
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.assessment.room import Room, WorkMeter
@@ -192,7 +199,7 @@ class SideBySide:
         return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(seen), starting, failing, ending)
 
     def _is_like_start(self, row: Part) -> bool:
-        return self._is_large and restarts_project(row)
+        return self._is_large and restarts_services(row)
 
     def _has_room_for_copy(self) -> bool:
         """Return whether another copy may start. While no row can be disturbed, there may be one start more than there are cores."""

@@ -127,3 +127,10 @@ def test_the_command_learns_that_its_copy_is_spoiled_if_that_lane_is_interrupted
     borrowed.row, borrowed.unfit = None, Unfit("it is broken")
     period._handle(borrowed, Leaving())
     assert period.unfit is not None
+
+
+@pytest.mark.parametrize(("failure", "fits"), [("primary-stop", True), ("restart-while-away", False), ("reboot", False)])
+def test_a_row_that_restarts_several_services_needs_the_room_of_a_start(monkeypatch, failure, fits):
+    period = Machine(monkeypatch, "clock-step", start_busy=0.8).period
+    period._is_large = True
+    assert bool(period._list_fitting([Part("db", failure, "")])) is fits

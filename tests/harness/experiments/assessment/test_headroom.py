@@ -37,7 +37,7 @@ def test_one_copy_more_is_kept_ready_than_can_be_busy():
 
 def test_rows_that_wait_out_an_outage_keep_some_room():
     headroom = make_headroom([0.1, 0.1])
-    assert headroom.allows(1, 0, playing=5) and not headroom.allows(1, 0, playing=7)
+    assert headroom.allows(1, 0, playing=4) and not headroom.allows(1, 0, playing=5)
 
 
 def test_rows_in_their_outage_keep_the_room_that_its_end_needs():
