@@ -6,10 +6,11 @@ import contextlib
 from collections.abc import Iterator
 from unittest import mock
 
+from splitbrain.harness.experiments.assessment.lane_state import LaneState
 from splitbrain.harness.experiments.assessment.player import Attempt, Player
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.experiments.assessment.room import Room
-from splitbrain.harness.experiments.assessment.side_by_side import LaneState, SideBySide
+from splitbrain.harness.experiments.assessment.side_by_side import SideBySide
 
 
 @contextlib.contextmanager

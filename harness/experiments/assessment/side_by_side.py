@@ -1,4 +1,4 @@
-"""Hands the waiting rows to several lanes (`lane.py`), and enters what they report.
+"""Hands the waiting rows to several lanes (`lane.py`) as `admission.py` finds room, and enters what they report.
 
 It leaves some rows waiting, for the command to play alone afterwards: those that load may have disturbed, and those that an error has
 broken off. A loss or a crash that such a first try has seen still counts.
@@ -11,7 +11,6 @@ import math
 import signal
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 from multiprocessing.connection import wait
 
@@ -19,14 +18,13 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
-from splitbrain.harness.compiled.parallel import count_cores, read_cpu_quota
 from splitbrain.harness.core.events.recovery import Rejoining
 from splitbrain.harness.core.util.acknowledgement import acknowledge
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
 from splitbrain.harness.experiments.assessment import lane_leftovers
+from splitbrain.harness.experiments.assessment.admission import TICK_S, Admission
 from splitbrain.harness.experiments.assessment.disturbance import OVERLOADED, explain_disturbance
-from splitbrain.harness.experiments.assessment.headroom import ATTACH_S, ENDING_S, RECENT_S, SHOWN_AFTER_S, Headroom
 from splitbrain.harness.experiments.assessment.lane import (
     Begun,
     Brief,
@@ -38,79 +36,17 @@ from splitbrain.harness.experiments.assessment.lane import (
     work_on_borrowed_copy,
     work_on_own_copy,
 )
+from splitbrain.harness.experiments.assessment.lane_state import LaneState
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.experiments.assessment.order import (
-    causes_failover,
-    choose_row_of_lane,
-    is_sequel,
-    list_heirs,
-    restarts_project,
-    restarts_services,
-)
+from splitbrain.harness.experiments.assessment.order import choose_row_of_lane, is_sequel, list_heirs, restarts_project
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.assessment.room import Room, WorkMeter
 from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.events import read_events
 
-TICK_S = 0.5
 BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
-
-
-@dataclass
-class LaneState:
-    """What the command knows about a lane.
-
-    started      tells its process from a later one with the same id
-    row          the one that it plays, as it was before that
-    last_row     the same, but it stays when that row has ended
-    folder       that of the row's run, once it has one
-    company_ns   the wall clock when that row first had company
-    began_at     the time.monotonic() at which it got that row
-    peak_at      the time.monotonic() at which the peak of its row has begun; infinity while that is yet to come
-    healed_at    the time.monotonic() at which a node of its row began to rejoin; infinity until then
-    unfit        why its copy suits no further row, or only those that start from a failover
-    """
-
-    lane: Lane
-    started: str
-    is_borrowed: bool
-    peak_at: float
-    began_at: float = 0.0
-    is_ready: bool = False
-    is_leaving: bool = False
-    healed_at: float = math.inf
-    row: Part | None = None
-    last_row: Part | None = None
-    folder: str = ""
-    company_ns: int | None = None
-    unfit: Unfit | None = None
-
-    @property
-    def is_idle(self) -> bool:
-        """Whether it neither plays a row, nor starts or removes its copy."""
-        return self.is_ready and self.row is None and not self.is_leaving
-
-    @property
-    def is_broken(self) -> bool:
-        """Whether a row has left its copy unhealthy. That may take any share of the CPU, even without a load."""
-        return self.unfit is not None and not self.unfit.is_routine
-
-    @property
-    def is_failing(self) -> bool:
-        """Whether it plays a row of which no node has begun to rejoin."""
-        return self.row is not None and self.healed_at == math.inf
-
-    @property
-    def is_restarting(self) -> bool:
-        """Whether its row restarts all containers, and is not yet past that."""
-        return self.row is not None and restarts_project(self.row) and time.monotonic() < self.healed_at + SHOWN_AFTER_S
-
-    @property
-    def is_starting(self) -> bool:
-        """Whether it starts a copy."""
-        return not self.is_ready and not self.is_borrowed and not self.is_leaving
 
 
 class SideBySide:
@@ -124,12 +60,8 @@ class SideBySide:
         self._may_start = True
         self._interruptions = 0
         self._reduced_ns = 0  # the wall clock when an overload last took a copy away
-        self._ready_at = -math.inf  # the time.monotonic() at which the last start ended
-        self._meter, self._headroom = WorkMeter(), Headroom(room.row_busy, brief.stage.start_busy)
-        self._cores = min(count_cores(), read_cpu_quota())
-        # Restarting or removing a copy takes a core for each container. That loads the machine like a start only if it takes them all.
-        self._is_large = brief.stage.count_containers() >= self._cores
-        self._is_measured, self._measured_at = bool(room.row_busy), time.monotonic()
+        self._meter, self._measured_at = WorkMeter(), time.monotonic()
+        self._admission = Admission(self._states, room.row_busy, brief.stage.start_busy, brief.stage.count_containers())
 
     def play(self) -> None:
         """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
@@ -170,51 +102,6 @@ class SideBySide:
     def _list_staying(self) -> list[LaneState]:
         return [state for state in self._states if not state.is_leaving]
 
-    def _is_playing(self) -> bool:
-        return any(state.row is not None for state in self._states)
-
-    def _is_copy_starting(self) -> bool:
-        return any(state.is_starting for state in self._states)
-
-    def _is_start_in_load(self) -> bool:
-        """Return whether a copy is starting, or has started so recently that the measured load says nothing about room for the next."""
-        is_recent = self._is_measured and self._is_playing() and time.monotonic() - self._ready_at < RECENT_S + TICK_S
-        return is_recent or self._is_copy_starting()
-
-    def _has_room_for(self, is_start: bool) -> bool:
-        """Return whether a further start, or else a further row, fits beside what is going on."""
-        starting = sum(state.is_starting or (state.is_leaving and self._is_large) for state in self._states)
-        playing = [state for state in self._states if state.row is not None]
-        if not playing and not starting:
-            return True
-        now = time.monotonic()
-        attaching = sum(now - state.began_at < ATTACH_S for state in playing)
-        if self._is_measured and attaching >= max(1, self._cores // 2):
-            return False
-        seen = [state for state in playing if now - state.peak_at >= SHOWN_AFTER_S]
-        unseen = [state.row for state in playing if state.row is not None and state not in seen]
-        are_starts = [is_start, *map(self._is_like_start, unseen)]
-        failing = sum(state.is_failing for state in seen)
-        ending = sum(0 <= now - state.healed_at < ENDING_S for state in seen)
-        return self._headroom.allows(are_starts.count(True), are_starts.count(False), len(seen), starting, failing, ending)
-
-    def _is_like_start(self, row: Part) -> bool:
-        return self._is_large and restarts_services(row)
-
-    def _has_room_for_copy(self) -> bool:
-        """Return whether another copy may start. While no row can be disturbed, there may be one start more than there are cores."""
-        failing = [state.row for state in self._states if state.row is not None and state.is_failing]
-        if any(causes_failover(row, self._logbook.record.services) for row in failing):
-            return False
-        if self._is_playing():
-            return self._has_room_for(is_start=True)
-        return sum(state.is_starting for state in self._states) <= self._cores
-
-    def _has_room_for_removal(self) -> bool:
-        """Alone, a removal is too short to be an overload. It can make one of the restart of a project, or of another removal."""
-        has_burst = any(state.is_restarting or state.is_leaving for state in self._states)
-        return not (has_burst and self._is_playing()) or self._has_room_for(is_start=self._is_large)
-
     def _steer(self) -> None:
         """Start another lane if there is room, and give each its next order."""
         if self._interruptions:
@@ -222,7 +109,7 @@ class SideBySide:
                 state.lane.interrupt(self._interruptions)
             return
         self._measure_load()
-        while self._is_lane_wanted() and self._has_room_for_copy():
+        while self._is_lane_wanted() and self._admission.has_room_for_copy(self._logbook.record.services):
             self._start_lane(is_borrowed=False)
         for state in sorted(self._list_staying(), key=lambda state: state.unfit is None):  # a spoiled copy goes before a row begins
             if state.is_idle:
@@ -235,10 +122,10 @@ class SideBySide:
                 state.company_ns = time.time_ns()
 
     def _measure_load(self) -> None:
-        if time.monotonic() - self._measured_at < TICK_S:  # the kernel counts too coarsely for less
+        if time.monotonic() - self._measured_at < TICK_S:
             return
         self._measured_at = time.monotonic()
-        self._headroom.add(*self._meter.measure())
+        self._admission.headroom.add(*self._meter.measure())
         for state in self._states:
             if state.is_failing and state.folder and self._has_restarted(state.folder):
                 state.healed_at = time.monotonic()
@@ -254,31 +141,23 @@ class SideBySide:
         is_needed = state.is_borrowed or any(is_sequel(row, state.last_row) for row in rows)
         is_surplus = len(self._list_staying()) > self._copies and not is_needed
         if not rows or is_surplus:
-            if self._has_room_for_removal():
+            if self._admission.has_room_for_removal():
                 self._note_leaving(state, state.unfit, "")
                 state.lane.send(None)
             return
-        if self._is_start_in_load() and self._is_lane_wanted():  # a row would keep the next start from having room
+        if self._admission.is_start_in_load() and self._is_lane_wanted():  # a row would keep the next start from having room
             return
-        if not (rows := self._list_fitting(rows)):
+        if not (rows := self._admission.list_fitting(rows)):
             return
-        may_lack_room = not self._is_measured and (self._is_lane_wanted() or self._is_copy_starting())
+        may_lack_room = not self._admission.is_measured and (self._is_lane_wanted() or self._admission.is_copy_starting())
         row = choose_row_of_lane(rows, state.last_row, may_lack_room)
         state.row = state.last_row = row
         state.folder, state.company_ns = "", None
         state.began_at, state.healed_at = time.monotonic(), math.inf
-        state.peak_at = math.inf if self._is_like_start(row) else time.monotonic()
+        state.peak_at = math.inf if self._admission.is_like_start(row) else time.monotonic()
         self._taken.add((row.service, row.failure))
         self._logbook.begin_row(row)
         state.lane.send(Attempt.begin(row, self._logbook.warned))
-
-    def _list_fitting(self, rows: list[Part]) -> list[Part]:
-        """Return those that have room now. A sequel does not overtake the row before it."""
-        unfitting = [row for row in rows if not self._has_room_for(self._is_like_start(row))]
-        sequels = [row for row in rows if any(is_sequel(row, other) for other in unfitting)]
-        if sequels and not self._is_playing():  # the pair may take longest, and would find no room again until the end
-            return []
-        return [row for row in rows if row not in unfitting and row not in sequels]
 
     def _has_company(self, state: LaneState) -> bool:
         """Even an idle copy may tip the load. But a row that restarts the project often overloads a small machine by itself."""
@@ -291,10 +170,10 @@ class SideBySide:
         staying = self._list_staying()
         if self._interruptions or not self._may_start:
             return False
-        if self._brief.stage.request.plan.set_up and self._is_copy_starting():  # the user's command may not bear a twin
+        if self._brief.stage.request.plan.set_up and self._admission.is_copy_starting():  # the user's command may not bear a twin
             return False
         without_row = sum(state.row is None for state in staying)
-        if without_row and not self._headroom.is_copy_due(len(staying)):
+        if without_row and not self._admission.headroom.is_copy_due(len(staying)):
             return False
         return len(staying) < self._copies and len(self._list_open_rows()) > without_row
 
@@ -324,7 +203,8 @@ class SideBySide:
     def _handle(self, state: LaneState, message: Message) -> None:
         match message:
             case Ready():
-                state.is_ready, self._ready_at = True, time.monotonic()
+                state.is_ready = True
+                self._admission.note_ready()
             case Begun(part):
                 state.folder = part.folder
                 self._logbook.update(part)

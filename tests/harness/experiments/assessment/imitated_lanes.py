@@ -14,7 +14,7 @@ from splitbrain.harness.clusters.docker.copies.isolation.user_commands import ex
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdicts.verdict import AtEnd
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.experiments.assessment import lane_leftovers, side_by_side
+from splitbrain.harness.experiments.assessment import admission, lane_leftovers, side_by_side
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.store.results import Results
 from testkit.harness.decisions import add_rulings
@@ -102,6 +102,7 @@ def lanes(project, monkeypatch):
     monkeypatch.setattr(single_run, "complete_run", complete_run)
     monkeypatch.setattr(lifecycle, "remove_copy_quietly", lambda copy: Path("copies", copy.id).unlink())
     monkeypatch.setattr(lane_leftovers, "remove_leftovers", remove_leftovers)
-    monkeypatch.setattr(side_by_side, "TICK_S", 0.02)
+    for module in (admission, side_by_side):
+        monkeypatch.setattr(module, "TICK_S", 0.02)
     yield project
     assert not list_copies()

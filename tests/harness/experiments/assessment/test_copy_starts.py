@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.harness.experiments.assessment import side_by_side
+from splitbrain.harness.experiments.assessment import admission, lane_state, side_by_side
 from splitbrain.harness.experiments.assessment.lane import Leaving, Ready
 from splitbrain.harness.experiments.assessment.player import Unfit
 from splitbrain.harness.experiments.assessment.room import Room
@@ -17,15 +17,17 @@ LATER_ROWS = ["primary-stop", "primary-freeze", "clock-step"]
 class Machine:
     """One lane plays the row `first`, and there is memory for three copies."""
 
-    def __init__(self, monkeypatch, first, no_takeover="", start_busy=0.3):
+    def __init__(self, monkeypatch, first, no_takeover="", start_busy=0.3, containers=1):
         self.now, self.busy, self.has_healed, self.lanes = 0.0, 0.05, False, []
-        monkeypatch.setattr(side_by_side, "time", SimpleNamespace(monotonic=lambda: self.now, time_ns=lambda: 0))
+        monkeypatch.setattr(admission, "count_cores", lambda: 2)
+        for module in (admission, lane_state, side_by_side):
+            monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now, time_ns=lambda: 0))
         monkeypatch.setattr(side_by_side, "WorkMeter", lambda: SimpleNamespace(measure=lambda: (side_by_side.TICK_S, self.busy)))
         monkeypatch.setattr(side_by_side, "Lane", self._start_lane)
         monkeypatch.setattr(side_by_side.lane_leftovers, "identify_process", str)
         brief, logbook = Mock(), Mock(warned=[])
         brief.stage.start_busy, brief.stage.request.plan.set_up = start_busy, ""
-        brief.stage.count_containers.return_value = 1
+        brief.stage.count_containers.return_value = containers
         logbook.record.services = [AssessedService("db", "", 3, no_takeover=no_takeover)]
         logbook.list_waiting.return_value = [Part("db", first, "")]
         self.period = side_by_side.SideBySide(brief, logbook, Room(3, row_busy=0.25), None)
@@ -90,7 +92,7 @@ def test_a_spoiled_copy_is_not_removed_during_a_restart_that_fills_the_machine(m
     machine.period._start_lane(is_borrowed=False)
     machine.finish_start()
     machine.period._states[1].unfit, machine.period._may_start, machine.busy = Unfit("it is broken"), False, busy
-    machine.period._headroom.add(10.0, busy)
+    machine.period._admission.headroom.add(10.0, busy)
     machine.wait(10)
     assert machine.lanes[1].send.called is not must_wait
     machine.has_healed = True
@@ -99,11 +101,11 @@ def test_a_spoiled_copy_is_not_removed_during_a_restart_that_fills_the_machine(m
 
 
 def test_a_spoiled_copy_is_removed_before_a_restart_begins_on_another(monkeypatch):
-    machine = Machine(monkeypatch, "clock-step", start_busy=0.8)
+    machine = Machine(monkeypatch, "clock-step", start_busy=0.8, containers=2)
     period = machine.period
     period._start_lane(is_borrowed=False)
     machine.finish_start()
-    period._is_large, period._may_start = True, False
+    period._may_start = False
     period._states[0].row, period._states[1].unfit = None, Unfit("it is broken")
     period._logbook.list_waiting.return_value = [Part("db", "reboot", "")]
     machine.wait(5)
@@ -127,10 +129,3 @@ def test_the_command_learns_that_its_copy_is_spoiled_if_that_lane_is_interrupted
     borrowed.row, borrowed.unfit = None, Unfit("it is broken")
     period._handle(borrowed, Leaving())
     assert period.unfit is not None
-
-
-@pytest.mark.parametrize(("failure", "fits"), [("primary-stop", True), ("restart-while-away", False), ("reboot", False)])
-def test_a_row_that_restarts_several_services_needs_the_room_of_a_start(monkeypatch, failure, fits):
-    period = Machine(monkeypatch, "clock-step", start_busy=0.8).period
-    period._is_large = True
-    assert bool(period._list_fitting([Part("db", failure, "")])) is fits

@@ -15,7 +15,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.experiments import copy_series
-from splitbrain.harness.experiments.assessment import order, player, room, side_by_side
+from splitbrain.harness.experiments.assessment import admission, lane_state, order, player, room, side_by_side
 from splitbrain.harness.run.preparation import addressing
 from splitbrain.harness.store.assessment import Part
 from tests.harness.experiments.assessment import imitated_assessment, imitated_lanes
@@ -250,16 +250,6 @@ def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monke
     assert len(read_journal("copy")) == (2 if is_measurable else 1)
 
 
-@pytest.mark.parametrize(("is_playing", "fitting"), [(True, ["clock-step"]), (False, [])])
-def test_a_new_address_waits_while_the_power_cut_has_no_room(monkeypatch, is_playing, fitting):
-    period = object.__new__(side_by_side.SideBySide)
-    period._is_large = True
-    monkeypatch.setattr(period, "_is_playing", lambda: is_playing)
-    monkeypatch.setattr(period, "_has_room_for", lambda is_start: not is_start)
-    rows = [Part("db", failure, "") for failure in ("new-address", "clock-step", "power-cut")]
-    assert [row.failure for row in period._list_fitting(rows)] == fitting
-
-
 @pytest.mark.costly
 def test_starts_and_rows_take_turns_on_a_small_machine(lanes, monkeypatch):
     def start_twin():
@@ -297,7 +287,8 @@ def test_a_restart_of_the_project_keeps_its_room_only_until_its_nodes_are_starte
 
     monkeypatch.setattr(room.RoomMeter, "estimate_room", lambda *_: room.Room(2, row_busy=0.6))
     monkeypatch.setattr(room.WorkMeter, "measure", lambda _: (1.0, 0.0))
-    monkeypatch.setattr(side_by_side, "SHOWN_AFTER_S", 0.05)
+    for module in (admission, lane_state):
+        monkeypatch.setattr(module, "SHOWN_AFTER_S", 0.05)
     monkeypatch.setattr(side_by_side, "choose_row_of_lane", lambda rows, *_: max(rows, key=order.restarts_project))
     lanes.company, lanes.during = 0, {"power-cut": cut_power}
     assert main(["run", *COPY, *ALONE]) == 0
