@@ -1,6 +1,7 @@
 """The postgres target on a real primary and standby on loopback addresses."""
 
 import asyncio
+from unittest import mock
 
 import psycopg
 import pytest
@@ -115,6 +116,8 @@ async def _check_other_client_is_detected(lab):
     assert not await preflight._has_other_writers(node, lab.site, lab.target.opt)
     async with await psycopg.AsyncConnection.connect(host=host, port=port, user="postgres", dbname="postgres", application_name="shop"):
         assert await preflight._has_other_writers(node, lab.site, lab.target.opt)
+        with mock.patch.object(lab.site, "is_copy", True, create=True):
+            assert not await preflight._has_other_writers(node, lab.site, lab.target.opt)
 
 
 async def _check_cleanup(lab):
