@@ -195,7 +195,7 @@ class EpisodePlayer:
         needed_writes = self._writes.count + CALM_WRITES if self._writes.has_load else 0
 
         async def wait_until(is_met: Callable[[], bool], limit_s: float) -> None:
-            while not is_met() and stage.now() - began_ns < limit_s * SECOND:
+            while not is_met() and not stage.is_overdue() and stage.now() - began_ns < limit_s * SECOND:
                 await asyncio.sleep(CALM_POLL_S)
 
         def has_enough_writes() -> bool:

@@ -13,7 +13,7 @@ from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, L
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load import observers
-from splitbrain.harness.run.load.row_end import STEP_DOWN_S
+from splitbrain.harness.run.load.row_deadline import STEP_DOWN_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation import replication
 from testkit.simulation.clock import VirtualClock
@@ -58,6 +58,16 @@ def test_the_wait_for_replicas_ends_with_the_time_to_step_down(tmp_path, monkeyp
     (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "two-primaries"]
     assert anomaly.witness["waited_s"] >= STEP_DOWN_S
     assert (anomaly.witness["waited_s"] < STEP_DOWN_S + 3) == (not words)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("failover_s", "deadline_s"), [(19, STEP_DOWN_S), (40, 80)])
+def test_a_slow_system_with_two_primaries_has_one_deadline(tmp_path, monkeypatch, failover_s, deadline_s):
+    monkeypatch.setattr(replication, "NEWS_LAG_S", 1000.0)
+    _, part = play_row(tmp_path, SPLIT, "primary-isolation", "--rate", "10", "-o", f"T={failover_s}")
+    (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "two-primaries"]
+    assert deadline_s <= anomaly.witness["waited_s"] < deadline_s + 5
+    assert "lost-write" in part.results.broken
 
 
 @pytest.mark.costly

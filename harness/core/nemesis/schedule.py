@@ -105,6 +105,7 @@ class EpisodeStage(NamedTuple):
     has_deposed_primary  returns whether a node still claims a role that another has taken over
     has_absent_nodes     returns whether a node has not rejoined since a fault
     has_served           returns whether the primary has served for long enough since the last fault
+    is_overdue           returns whether the system has missed the deadline of a row, which ends the calm
     await_application    if the load goes to an application: waits for it to recover, and returns "" or why no episode may follow
     await_health         waits for nodes that may be broken, and returns "" or why no episode may begin
     """
@@ -119,5 +120,6 @@ class EpisodeStage(NamedTuple):
     has_deposed_primary: Callable[[], bool]
     has_absent_nodes: Callable[[], bool]
     has_served: Callable[[], bool] = lambda: False
+    is_overdue: Callable[[], bool] = lambda: False
     await_application: Callable[[], Awaitable[str]] | None = None
     await_health: Callable[[], Awaitable[str]] | None = None

@@ -24,6 +24,7 @@ from splitbrain.harness.run.load.node_changes import NodeChanges
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.load.recovery import Recovery
 from splitbrain.harness.run.load.restarted_proxies import RestartedProxies
+from splitbrain.harness.run.load.row_deadline import RowDeadline
 from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s, is_row_on_whole_system
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
@@ -72,6 +73,7 @@ class LoadParts(NamedTuple):
     phases: Phases
     load_stop: LoadStop
     system: SystemState
+    deadline: RowDeadline
     clients: Clients
     client_recovery: ClientRecovery
     recovery: Recovery
@@ -103,6 +105,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         running.target
     )  # by URL, each probe would be a login; a fixed load allows no more requests
     system = SystemState(running, events, folder / "logs", setup.failover_s, read_only, plan.seed, may_probe)
+    deadline = RowDeadline(plan, system, events)
     final = FinalPhase(plan, loaded, workload, events, view.say, interrupted)
     clients = Clients(workload, loaded, setup.client, plane, events, lambda: final.extended_timeout_s, routes)
     client_recovery = ClientRecovery(events.now, plan.op_timeout, setup.failover_s, sparse_prefix)
@@ -117,6 +120,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         await_nodes=await_nodes,
         moved=MovedNodes(running.cluster, bool(plan.via), events, view.say, interrupted),
         is_way_broken=lambda: has_looping_proxy(events.log),
+        deadline=deadline,
         proxies=_watch_restarted_proxies(inputs),
         context=workload.context,
         say=view.say,
@@ -126,7 +130,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
     healer, settle_s = recovery.healer, choose_settle_s(setup)
     application_nodes = application.nodes if application is not None else ()
     evidence = SettleEvidence(
-        system, client_recovery, phases, lambda: healer.unrecovered, application_nodes, events.now, is_row_on_whole_system(plan)
+        system, deadline, client_recovery, phases, lambda: healer.unrecovered, application_nodes, events.now, is_row_on_whole_system(plan)
     )
     node_changes = NodeChanges(running, events, final, None if plan.via or application else clients)
     events.listeners.insert(0, node_changes.follower.on_event)  # first, so that the live view knows the name of a new node
@@ -138,6 +142,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         phases=phases,
         load_stop=load_stop,
         system=system,
+        deadline=deadline,
         clients=clients,
         client_recovery=client_recovery,
         recovery=recovery,

@@ -20,7 +20,6 @@ from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
-from splitbrain.harness.core.records.row_events import ROW_LOAD
 from splitbrain.harness.core.util.deadlines import run_until_stopped
 from splitbrain.harness.core.verdicts.service import get_recovery_allowance_s
 from splitbrain.harness.run.applications.hidden_losses import Reader
@@ -67,6 +66,7 @@ class LoadDriver:
             self._plan,
             parts.system,
             inputs.application,
+            deadline=parts.deadline,
             phases=parts.phases,
             load_stop=parts.load_stop,
             early_end=parts.early_end,
@@ -177,7 +177,7 @@ class LoadDriver:
         """Return the steps that keep up the load until an accepted loss has ended. A deposed primary loses writes until it steps down."""
         if self._is_fixed_load or not accepts_loss(self._plan):
             return []
-        stepped_down = sleep_until(lambda: not self._parts.system.has_deposed_primary())
+        stepped_down = sleep_until(lambda: not self._parts.system.has_deposed_primary() or self._parts.deadline.is_missed())
         return [gen.time_limit(MAX_STEP_DOWN_S, stepped_down), gen.sleep(AFTER_LOSS_S)]
 
     @contextlib.contextmanager
@@ -216,8 +216,10 @@ class LoadDriver:
         inputs, parts, final = self._inputs, self._parts, self._parts.final
         if parts.stray_load.is_found:  # they would go there too, and some are destructive, such as a queue's drain
             return
-        row_end = None if self._plan.full_final_wait else self._make_row_end()
-        is_futile = row_end.confirm_lasting_split if row_end is not None else None
+        is_futile = None
+        if (row_end := self._make_row_end()) is not None:
+            is_futile = row_end.confirm_lasting_split
+            await row_end.confirm_lasting_split()  # it may have ended the load, so a later step-down would go unobserved
         await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None, is_futile)
         ends_with_restart = self._plan.failure == DISK_FULL and parts.recovery.has_succeeded()
         if ends_with_restart:
@@ -244,10 +246,10 @@ class LoadDriver:
         await parts.final.await_lagging(unrecovered, inputs.running if inputs.application else None)
 
     def _make_row_end(self) -> RowEnd | None:
-        inputs, system = self._inputs, self._parts.system
-        if self._plan.load_style != ROW_LOAD or not system.may_probe:
+        inputs, system, deadline = self._inputs, self._parts.system, self._parts.deadline
+        if not deadline.applies:
             return None
-        return RowEnd(self._plan, system, inputs.workload.context.prefix, self._events, inputs.view.say, inputs.interrupted)
+        return RowEnd(self._plan, system, deadline, inputs.workload.context.prefix, self._events, inputs.view.say, inputs.interrupted)
 
     async def _end_row(self) -> None:
         if (row_end := self._make_row_end()) is not None:

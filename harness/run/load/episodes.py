@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.settings.durations import AssumedSeconds
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.phases import LoadStop, Phases
+from splitbrain.harness.run.load.row_deadline import RowDeadline
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.progress.early_end import EarlyEnd
 from splitbrain.harness.store.events import EventLog
@@ -30,6 +31,7 @@ class Episodes:
         system: SystemState,
         application: Application | None,
         *,
+        deadline: RowDeadline,
         phases: Phases,
         load_stop: LoadStop,
         early_end: EarlyEnd,
@@ -38,7 +40,7 @@ class Episodes:
         read_only: Collection[str],
     ) -> None:
         self._driver, self._plan, self._system, self._application = driver, plan, system, application
-        self._phases, self._load_stop, self._early_end = phases, load_stop, early_end
+        self._deadline, self._phases, self._load_stop, self._early_end = deadline, phases, load_stop, early_end
         self._events, self._say, self._read_only = events, say, read_only
         self._player: Any = None
 
@@ -105,6 +107,7 @@ class Episodes:
             has_deposed_primary=system.has_deposed_primary,
             has_absent_nodes=system.rejoins.is_waiting,
             has_served=system.progress.has_served,
+            is_overdue=self._deadline.is_missed,
             await_health=self._await_health,
         )
         if self._application is None:

@@ -15,6 +15,7 @@ from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.phases import Phases
 from splitbrain.harness.run.load.restarted_proxies import RestartedProxies
+from splitbrain.harness.run.load.row_deadline import RowDeadline
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
 from splitbrain.harness.run.recovery.heal_worker import HealWorker, Recover
@@ -39,6 +40,7 @@ class Recovery:
         await_nodes: Recover,
         moved: MovedNodes,
         is_way_broken: Callable[[], bool],
+        deadline: RowDeadline,
         proxies: RestartedProxies | None,
         context: WorkloadContext,
         say: Say,
@@ -48,7 +50,7 @@ class Recovery:
         self._plan, self._system, self._clients, self._client_recovery = plan, system, clients, client_recovery
         self._application, self._phases, self._await_nodes, self._context = application, phases, await_nodes, context
         self._say, self._stop_load, self._interrupted = say, stop_load, interrupted
-        self._moved, self._proxies, self._is_way_broken = moved, proxies, is_way_broken
+        self._moved, self._proxies, self._is_way_broken, self._deadline = moved, proxies, is_way_broken, deadline
         self._target = system.running.target
         self._ready_timeout_s = float(self._target.opt["ready_timeout"])
         # First the nodes may need their full time, and then the clients.
@@ -99,4 +101,6 @@ class Recovery:
         return await is_any_server_full(self._target, [self._system.running.access(node) for node in self._clients.serving])
 
     async def _probe_route(self) -> str:
+        if self._deadline.is_missed():  # a client may refuse to choose among the primaries, which no wait will change
+            return ""
         return await probe_route(self._clients.make_sampling_workers(OpenOnly(self._context)))

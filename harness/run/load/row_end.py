@@ -8,7 +8,7 @@ If two primaries have used up their time to step down before those reads, `confi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
@@ -16,14 +16,12 @@ from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.events.primaries import PrimariesRemain
 from splitbrain.harness.core.events.replicas import ConvergenceResult, ReplicasCompared, ReplicasRemainApart
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.shards import list_shards
+from splitbrain.harness.run.load.row_deadline import RowDeadline
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.workers.interpreter import SECOND
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 
-# A Sentinel needs up to 20 s to convert a primary that has returned, and 30 s more if it is in TILT mode.
-STEP_DOWN_S, STEP_DOWN_T = 60.0, 2.0
 # By default, a replica of Redis, PostgreSQL or MySQL gives up a dead connection, or retries a refused one, after 60 s.
 RECONNECT_S = 75.0
 STUCK_S = 20.0  # a difference that has changed more recently may be a repair in progress
@@ -34,58 +32,45 @@ POLL_S = 0.5
 class RowEnd:
     """The last step of a row. `prefix` is that of the run's keys."""
 
-    def __init__(self, plan: Plan, system: SystemState, prefix: str, events: EventLog, say: Say, interrupted: asyncio.Event) -> None:
-        self._plan, self._system, self._prefix = plan, system, prefix
+    def __init__(
+        self, plan: Plan, system: SystemState, deadline: RowDeadline, prefix: str, events: EventLog, say: Say, interrupted: asyncio.Event
+    ) -> None:
+        self._plan, self._system, self._deadline, self._prefix = plan, system, deadline, prefix
         self._events, self._say, self._interrupted = events, say, interrupted
 
     async def wait(self, unrecovered: frozenset[str]) -> None:
         """Wait for both in turn. The nodes that have not recovered are reported as that, and are not compared."""
-        if (healed_ns := self._find_heal()) is None or self._events.log.has(PrimariesRemain):
+        ended_ns, healed_ns = self._deadline.find_end_of_failure(), self._events.log.phase_starts.get("recover")
+        if ended_ns is None or healed_ns is None or self._events.log.has(PrimariesRemain):
             return
-        if await self._await_one_primary(self._system.active_faults.last_lift_ns or healed_ns):  # else the replicas differ anyway
+        if await self._await_one_primary(ended_ns):  # else the replicas differ anyway
             await self._await_equal_replicas(healed_ns, unrecovered)
 
     async def confirm_lasting_split(self) -> bool:
-        """Return whether several primaries remain after their time to step down, and record that. No node can then be in sync.
-
-        In a system of shards or groups, the others could, so that is left to `wait`.
-        """
-        primaries, healed_ns = self._system.primaries, self._find_heal()
-        if healed_ns is None or primaries.has_groups or list_shards(self._system.running.target):
+        """Return whether several primaries remain after their time to step down, and record that. No node can then be in sync."""
+        ended_ns = self._deadline.find_end_of_failure()
+        if ended_ns is None or not self._deadline.is_missed():
             return False
-        polls, lifted_ns = Polls(self._events.log), self._system.active_faults.last_lift_ns or healed_ns
-        contenders = polls.list_contenders(primaries.claims.get_ranks())
-        if not contenders or self._measure_s(_find_start_of_split(polls, contenders, lifted_ns)) < self._step_down_s:
-            return False
-        return not await self._await_one_primary(lifted_ns)
+        return self._events.log.has(PrimariesRemain) or not await self._await_one_primary(ended_ns)
 
-    @property
-    def _step_down_s(self) -> float:
-        return max(STEP_DOWN_S, STEP_DOWN_T * self._system.failover_s, self._plan.final_wait)
-
-    def _find_heal(self) -> int | None:
-        """Return the time of the final heal. Return None if a fault could not be healed, which excuses all that follows."""
-        return None if self._system.active_faults.faults else self._events.log.phase_starts.get("recover")
-
-    async def _await_one_primary(self, healed_ns: int) -> bool:
+    async def _await_one_primary(self, ended_ns: int) -> bool:
         """Return whether each role has at most one claimant in the end."""
-        primaries, polls = self._system.primaries, Polls(self._events.log)
-        contenders = polls.list_contenders(primaries.claims.get_ranks())
+        contenders = self._deadline.list_contenders()
         if not contenders:
             return True
-        since_ns, limit_s = _find_start_of_split(polls, contenders, healed_ns), self._step_down_s
-        if (left_s := limit_s - self._measure_s(since_ns)) > 0:
+        began_ns, left_s = self._events.now(), self._deadline.measure_left_s(contenders, ended_ns)
+        if left_s > 0:
             self._say(f"{' and '.join(contenders)} claim to be primary, so the run waits up to {left_s:.0f} s for one to step down")
-        while self._measure_s(since_ns) < limit_s and not self._interrupted.is_set():
+        while self._measure_s(began_ns) < left_s and not self._interrupted.is_set():
             await asyncio.sleep(POLL_S)
-            if not polls.list_contenders(primaries.claims.get_ranks()):
+            if not self._deadline.list_contenders():
                 return True
         if self._interrupted.is_set():
             return False
         # A claim outlasts a few polls without an answer. Only a node that answers now is a primary.
-        contenders = polls.list_contenders(await primaries.ask())
+        contenders = Polls(self._events.log).list_contenders(await self._system.primaries.ask())
         if contenders:
-            self._events.emit(PrimariesRemain(nodes=contenders, waited_s=round(self._measure_s(healed_ns), 1)))
+            self._events.emit(PrimariesRemain(nodes=contenders, waited_s=round(self._measure_s(ended_ns), 1)))
         return not contenders
 
     async def _await_equal_replicas(self, healed_ns: int, unrecovered: frozenset[str]) -> None:
@@ -124,11 +109,6 @@ class RowEnd:
 
     def _measure_s(self, since_ns: int) -> float:
         return (self._events.now() - since_ns) / SECOND
-
-
-def _find_start_of_split(polls: Polls, contenders: Collection[str], lifted_ns: int) -> int:
-    """Return when the time to step down begins: at the failure's end, so that all waits since then count, or at a later failover."""
-    return max([lifted_ns, *(claim.term.start for claim in polls.claims if claim.term.node in contenders)])
 
 
 def list_prompt_nodes(held: Mapping[str, list[tuple[float, int]]], load_began_s: float) -> set[str]:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from splitbrain.harness.core.decisions.followers import is_built_in
 from splitbrain.harness.core.decisions.node_roles import make_target_site
 from splitbrain.harness.run.load.phases import Phases
+from splitbrain.harness.run.load.row_deadline import RowDeadline
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
@@ -45,6 +46,7 @@ class SettleEvidence:
     def __init__(
         self,
         system: SystemState,
+        deadline: RowDeadline,
         client_recovery: ClientRecovery,
         phases: Phases,
         get_unrecovered: Callable[[], frozenset[str]],
@@ -52,7 +54,7 @@ class SettleEvidence:
         now: Callable[[], int],
         trusts_lone_server: bool = False,
     ) -> None:
-        self._trusts_lone_server = trusts_lone_server
+        self._deadline, self._trusts_lone_server = deadline, trusts_lone_server
         self._system, self._client_recovery, self._phases = system, client_recovery, phases
         self._get_unrecovered, self._application_nodes, self._now = get_unrecovered, application_nodes, now
 
@@ -61,6 +63,8 @@ class SettleEvidence:
         system, unrecovered, is_loading = self._system, self._get_unrecovered(), self._phases.is_loading
         if unrecovered.intersection(self._application_nodes):
             return True  # the database has served throughout the wait for it
+        if self._deadline.is_missed():
+            return True  # settling would only wait for the step-down again
         if system.health.has_given_up:  # the others have settled while the broken nodes were watched
             return unrecovered.issuperset(system.list_deposed_primaries())
         if not system.may_probe or unrecovered or system.rejoins.is_waiting() or self._phases.current != "settle":

@@ -11,6 +11,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.run.load import recovery as recovery_module
 from splitbrain.harness.run.load.phases import Phases
 from splitbrain.harness.run.load.recovery import Recovery
 from splitbrain.harness.run.load.settled import SettleEvidence, choose_settle_s
@@ -38,7 +39,8 @@ def world(tmp_path):
     phases.enter("settle")
     phases.is_loading = True
     client_recovery = SimpleNamespace(wait=AsyncMock(), has_given_up=False, list_awaited=lambda since: [])
-    return SimpleNamespace(system=system, phases=phases, client_recovery=client_recovery, unrecovered=frozenset())
+    deadline = SimpleNamespace(is_missed=lambda: False)
+    return SimpleNamespace(system=system, deadline=deadline, phases=phases, client_recovery=client_recovery, unrecovered=frozenset())
 
 
 def make_recovery(world, down, events=(), proxies=None):
@@ -53,6 +55,7 @@ def make_recovery(world, down, events=(), proxies=None):
         await_nodes=AsyncMock(return_value=down),
         moved=MovedNodes(SimpleNamespace(mover=None), False, Mock(), print, asyncio.Event()),
         is_way_broken=lambda: has_looping_proxy(Events(events)),
+        deadline=world.deadline,
         proxies=proxies,
         context=WorkloadContext(["n1"], 1, "", {}, "", 1),
         say=print,
@@ -94,9 +97,18 @@ def test_a_failover_may_follow_a_fault_until_the_clients_have_given_up(world):
     assert not recovery.may_still_fail_over()
 
 
+@pytest.mark.parametrize(("is_missed", "is_awaited"), [(False, True), (True, False)])
+async def test_a_route_is_not_awaited_among_primaries_whose_time_is_up(world, monkeypatch, is_missed, is_awaited):
+    probe = AsyncMock(side_effect=["2 nodes claim to be the primary", ""])
+    monkeypatch.setattr(recovery_module, "probe_route", probe)
+    world.system.active_faults.last_injection_ns, world.deadline.is_missed = 0, lambda: is_missed
+    await make_recovery(world, []).wait()
+    assert probe.called == is_awaited
+
+
 def check_settled(world, application_nodes=()):
     return SettleEvidence(
-        world.system, world.client_recovery, world.phases, lambda: world.unrecovered, application_nodes, lambda: 0
+        world.system, world.deadline, world.client_recovery, world.phases, lambda: world.unrecovered, application_nodes, lambda: 0
     ).check()
 
 

@@ -74,7 +74,7 @@ def test_the_schedule_learns_once_that_a_node_is_ready_again(tmp_path):
 def make_episodes(player):
     """Return the episodes, and a mock with all that they act on."""
     world, driver = Mock(), Mock(make_player=lambda stage: player, is_single_round=False)
-    collaborators = {name: getattr(world, name) for name in ("load_stop", "early_end", "events", "say")}
+    collaborators = {name: getattr(world, name) for name in ("deadline", "load_stop", "early_end", "events", "say")}
     return Episodes(driver, Plan("plain"), Mock(), None, phases=Mock(current="fault"), read_only=(), **collaborators), world
 
 
