@@ -12,7 +12,7 @@ import splitbrain as sb
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, LAGGING_READS, NEVER_DEMOTED
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.run.load import observers
+from splitbrain.harness.run.load import observers, row_deadline
 from splitbrain.harness.run.load.row_deadline import STEP_DOWN_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation import replication
@@ -68,6 +68,25 @@ def test_a_slow_system_with_two_primaries_has_one_deadline(tmp_path, monkeypatch
     (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "two-primaries"]
     assert deadline_s <= anomaly.witness["waited_s"] < deadline_s + 5
     assert "lost-write" in part.results.broken
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("step_down_s", "shards", "slowdown", "words", "is_found"),
+    [
+        pytest.param(50, 1, 1, (), False, id="in time"),
+        pytest.param(90, 1, 1, (), True, id="too late"),
+        pytest.param(90, 1, 2, (), False, id="on a busy machine"),
+        pytest.param(90, 2, 1, (), False, id="with shards"),
+        pytest.param(90, 1, 1, ("--final-wait", "100"), False, id="with the user's wait"),
+    ],
+)
+def test_a_slow_system_may_step_down_late_only_where_its_waits_go_on(tmp_path, monkeypatch, step_down_s, shards, slowdown, words, is_found):
+    monkeypatch.setattr(replication, "NEWS_LAG_S", step_down_s)
+    monkeypatch.setattr(row_deadline, "scale_wait", lambda _events, _start_ns, limit_s: slowdown * limit_s)
+    _, part = play_row(tmp_path, Store(steps_down=False, shards=shards), "primary-isolation", "--rate", "10", "-o", "T=19", *words)
+    assert part.results.several_primaries
+    assert ("two-primaries" in part.results.counts) == is_found
 
 
 @pytest.mark.costly
