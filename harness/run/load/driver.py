@@ -219,7 +219,8 @@ class LoadDriver:
         is_futile = None
         if (row_end := self._make_row_end()) is not None:
             is_futile = row_end.confirm_lasting_split
-            await row_end.confirm_lasting_split()  # it may have ended the load, so a later step-down would go unobserved
+            # A missed deadline has cut the load short. Record the split now, or a later step-down would pass although no load saw it.
+            await row_end.confirm_lasting_split()
         await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None, is_futile)
         ends_with_restart = self._plan.failure == DISK_FULL and parts.recovery.has_succeeded()
         if ends_with_restart:
