@@ -126,6 +126,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     read_as: str = ""  # this and the next are those of `CopySource`
     hosts: int = 0
     is_rate_given: bool = False  # by the user, so the verdict says if it was missed
+    moves_subnets: bool = False  # for a copy beside another: it gets other subnets than the project's fixed ones
 
     @property
     def attach(self) -> Attach:
@@ -229,7 +230,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         return count
 
 
-UNSTORED_FIELDS = ("admission", "copy", "named_path", "is_rate_given")
+UNSTORED_FIELDS = ("admission", "copy", "named_path", "is_rate_given", "moves_subnets")
 ANY_FAULT = "*"  # in `chosen_faults`: no fault of the plan counts as named
 STORED_FIELDS = tuple(name for name in Plan.__struct_fields__ if name not in UNSTORED_FIELDS)
 

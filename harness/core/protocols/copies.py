@@ -122,6 +122,19 @@ class SettingsFolder(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
+class FixedSubnets(msgspec.Struct, frozen=True):
+    """The subnets that a project's files prescribe, and the places that may name their addresses.
+
+    tie     why no copy can have other subnets, as far as the settings show that; a clause, or ""
+    paths   those on the Engine's host whose contents the copy gets
+    """
+
+    subnets: tuple[str, ...]
+    tie: str = ""
+    paths: tuple[str, ...] = ()
+    images: tuple[str, ...] = ()
+
+
 class Copy(msgspec.Struct, frozen=True):
     """A copy that is running. It is never stored, so each replay starts another.
 
@@ -143,6 +156,7 @@ class Copy(msgspec.Struct, frozen=True):
     original_folders   the original's data folders that start empty here, until the copy has got their settings
     storage_differences  service -> why its folders may have other owners or contents than the original's, as a clause
     hosting   on which hosts the original's services run, if its files say that
+    fixed_subnets  None if the project has none, or this copy has others
     """
 
     id: str
@@ -167,6 +181,7 @@ class Copy(msgspec.Struct, frozen=True):
     missing_settings: tuple[MissingSettings, ...] = ()
     storage_differences: dict[str, str] = {}
     hosting: Hosting = Hosting()
+    fixed_subnets: FixedSubnets | None = None
 
     @property
     def differences(self) -> dict[str, str]:

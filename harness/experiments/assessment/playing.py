@@ -191,6 +191,9 @@ class Assessment:
         from splitbrain.harness.experiments.assessment.side_by_side import SideBySide  # it loads Docker's SDK
 
         logbook.say(f"playing up to {room.copies} rows at once, each on its own copy; {ONE_AT_A_TIME}")
+        if (copy := self._stage.located.copy) is not None and copy.fixed_subnets is not None:
+            subnets = " or ".join(copy.fixed_subnets.subnets)
+            logbook.say(f"note: the further copies get other subnets, since no setting or file names an address in {subnets}")
         lanes = SideBySide(Brief(self._stage, logbook.folder, risks), logbook, room, player.unfit)
         lanes.play()
         player.take_back(lanes.unfit)

@@ -9,6 +9,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.secrets.masking import mask
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
@@ -98,13 +101,10 @@ def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequ
 
 def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
     """Return the room that the project and the Engine leave for this many copies."""
-    from splitbrain.harness.clusters.docker.copies.isolation.networks import has_fixed_subnet  # these load Docker's SDK
-    from splitbrain.harness.experiments import copy_series
+    from splitbrain.harness.experiments import copy_series  # it loads Docker's SDK
 
     assert located.copy is not None
     model = json.loads(Path(located.copy.file).read_bytes())
-    if has_fixed_subnet(model):
-        return Room(1, copy_series.FIXED_SUBNET)
     if located.keep:
         return Room(1, "--keep keeps one copy")
     if not is_linux():  # `run/supervise.py` says why a fork is unsafe elsewhere
@@ -116,4 +116,14 @@ def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
     most = copy_series.MAX_NETWORKS // max(1, len(model.get("networks", ())))
     if most < 2:
         return Room(1, "Docker has too few subnets for the networks of two copies")
+    if located.copy.fixed_subnets is not None and (tie := _find_subnet_tie(located, located.copy)):
+        return Room(1, f"only one copy at a time can have the project's fixed subnet, and {mask(tie)}")
     return Room(min(copies, most))
+
+
+def _find_subnet_tie(located: Plan, copy: Copy) -> str:
+    from splitbrain.harness.clusters.docker.copies.isolation.subnet_ties import find_subnet_tie
+
+    if located.target and located.target not in list_registered("targets"):
+        return "your target may use its addresses"
+    return find_subnet_tie(copy, [located.via, located.target_options, located.workload_options])

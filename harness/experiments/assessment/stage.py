@@ -96,7 +96,8 @@ class Stage:
             del os.environ[name]
         os.environ.update(self.baseline.environment)
         twin = Stage(self.request, self._facts, resources, self.baseline)
-        twin.request = self.request  # the present copy may lack other members than the first
+        plan = replace(self.request.plan, moves_subnets=first.fixed_subnets is not None)
+        twin.request = replace(self.request, plan=plan)  # the present copy may lack other members than the first
         twin._open_copy()
         assert twin.located.copy is not None
         if len(twin.located.copy.disks.get("devices", ())) < len(first.disks.get("devices", ())):

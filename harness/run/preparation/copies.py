@@ -85,6 +85,7 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     commands = list_local_commands(plan.schedule)
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks, store=Path(plan.store))
     settings = settings._replace(stored_settings=list_kinds(), adapt=partial(refuse_unknown_services, plan))
+    settings = settings._replace(moves_subnets=plan.moves_subnets)
     if not is_application and _loads_databases_directly(plan):
         settings = settings._replace(required=plan.service)
     host = load_cluster_class(plan.cluster).copy_host

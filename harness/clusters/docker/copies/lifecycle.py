@@ -37,6 +37,8 @@ from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolat
 from splitbrain.harness.clusters.docker.copies.isolation.networks import check_host_is_outside, check_subnets_are_free, count_replicas
 from splitbrain.harness.clusters.docker.copies.isolation.original import OriginalSurvey, survey_original
 from splitbrain.harness.clusters.docker.copies.isolation.resolver import name_resolver, start_resolver, use_resolver
+from splitbrain.harness.clusters.docker.copies.isolation.subnet_move import move_fixed_subnets
+from splitbrain.harness.clusters.docker.copies.isolation.subnet_ties import describe_fixed_subnets
 from splitbrain.harness.clusters.docker.copies.isolation.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.isolation.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
@@ -77,6 +79,7 @@ class CopySettings(NamedTuple):
     adapt            changes the resolved project, before it is made private
     workers          the services that are known to neither finish nor open a port
     stored_settings  what to look for in the original's data folders
+    moves_subnets    it runs beside another copy, and `subnet_ties.py` has found that it can do without its fixed subnets
     """
 
     commands: Sequence[str] = ()
@@ -90,6 +93,7 @@ class CopySettings(NamedTuple):
     adapt: Callable[[Model], None] = lambda model: None
     workers: Sequence[str] = ()
     stored_settings: Sequence[StoredSettings] = ()
+    moves_subnets: bool = False
 
 
 DEFAULT_SETTINGS = CopySettings()
@@ -109,9 +113,10 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         removal.callback(lambda: _remove_copy(engine, blueprint, say, is_announced=has_started.is_set()))
         with engine.translate_errors("preparing the copy"):
             forms = [blueprint] if change is None else [blueprint, change.blueprint]
-            for form in forms:
-                check_subnets_are_free(engine, form.model)
-                check_host_is_outside(engine, form)
+            if not settings.moves_subnets:
+                for form in forms:
+                    check_subnets_are_free(engine, form.model)
+                    check_host_is_outside(engine, form)
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
@@ -119,7 +124,9 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
                 mount_made_up_secrets(engine, form)
                 _provide_images(supply, form, settings)
             followers = list_followers(blueprint.model["services"], blueprint.data_services)  # while all mounts have the long syntax
-            copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy)
+            if settings.moves_subnets:
+                move_fixed_subnets(engine, blueprint)
+            copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy, source.set_up)
             if change is not None:
                 copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)
         if settings.keep:
@@ -232,9 +239,12 @@ def _provide_images(supply: ImageSupply, blueprint: Blueprint, settings: CopySet
     supply.provide(blueprint.model, settings.offline, settings.reuse_images)
 
 
-def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest | None, is_legacy: bool) -> Copy:
+def _prepare_copy(
+    engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest | None, is_legacy: bool, set_up: str
+) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file. A second form is that of a pending change."""
     blueprint = forms[0]
+    fixed_subnets = None if blueprint.moved_networks else describe_fixed_subnets(blueprint, set_up)
     with ThreadPoolExecutor(2) as pool:  # each step mostly waits for its helper container
         firewall = pool.submit(install_firewall, engine, blueprint.id)
         resolver = pool.submit(start_resolver, engine, forms)
@@ -266,6 +276,7 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         original_folders=tuple(blueprint.original_folders),
         storage_differences=blueprint.storage_differences,
         hosting=blueprint.hosting,
+        fixed_subnets=fixed_subnets,
     )
 
 

@@ -57,6 +57,7 @@ def lanes(project, monkeypatch):
     """
     project.first_try, project.events, project.during, project.company = {}, {}, {}, 3
     project.start_twin, project.twin_devices = lambda: None, {"data": "loop"}
+    project.fixed_subnets = None
     Path("copies").mkdir()
     project.command = os.getpid()
 
@@ -65,10 +66,10 @@ def lanes(project, monkeypatch):
         is_twin = os.getpid() != project.command
         assert "COMPOSE_PROJECT_NAME" not in os.environ
         disks = {"devices": project.twin_devices if is_twin else {"data": "loop"}}
-        copy = Copy(f"{os.getpid()}-{time.monotonic_ns()}", "sb-1", "cluster.yaml", disks=disks)
+        copy = Copy(f"{os.getpid()}-{time.monotonic_ns()}", "sb-1", "cluster.yaml", disks=disks, fixed_subnets=project.fixed_subnets)
         try:  # a lane whose copy would come too late is interrupted at any point
             Path("copies", copy.id).touch()
-            record("copy", id=copy.id)
+            record("copy", id=copy.id, is_twin=is_twin, moves_subnets=plan.moves_subnets)
             if is_twin:
                 project.start_twin()
             with export_variables(copy.environment):

@@ -61,12 +61,17 @@ def test_a_running_project_keeps_the_data_in_its_memory(tmp_path):
 
 
 @pytest.mark.slow
-def test_rows_side_by_side_keep_their_order_and_leave_nothing(tmp_path):
-    write_compose(tmp_path, {"db": {"image": prepare_image(), "command": [*IN_MEMORY, "--dir", "/data"], "volumes": ["/data"]}})
+@pytest.mark.parametrize("is_pinned", [False, True])
+def test_rows_side_by_side_keep_their_order_and_leave_nothing(tmp_path, is_pinned):
+    db = {"image": prepare_image(), "command": [*IN_MEMORY, "--dir", "/data"], "volumes": ["/data"]}
+    if is_pinned:
+        db["networks"] = {"default": {"ipv4_address": "198.19.231.10"}}
+    write_compose(tmp_path, {"db": db}, networks={"default": {"ipam": {"config": [{"subnet": "198.19.231.0/24"}]}} if is_pinned else {}})
     losses = {"primary-stop": True, "primary-kill": True, "primary-isolation": False, "power-cut": True}
     with assert_nothing_remains():
         done = run_splitbrain(tmp_path, "run", "--nemesis", ",".join(["assess", *losses]), "--jobs", "3")
     assert "playing up to 3 rows at once" in done.stderr
+    assert "no further copy" not in done.stderr
     assert [(row["failure"], row["lost"] > 0) for row in read_rows(tmp_path)] == list(losses.items())
 
 

@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.clusters.docker.copies.isolation import subnet_ties
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import FixedSubnets
 from splitbrain.harness.core.records.addressing import Addressing
 from splitbrain.harness.experiments import copy_series
 from splitbrain.harness.experiments.assessment import admission, lane_state, order, player, room, side_by_side
@@ -152,6 +154,14 @@ def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, monkeypat
 
 
 @pytest.mark.costly
+def test_only_further_copies_leave_a_fixed_subnet(lanes, monkeypatch):
+    monkeypatch.setattr(subnet_ties, "find_subnet_tie", lambda *_: "")
+    lanes.fixed_subnets = FixedSubnets(("10.9.0.0/24",))
+    assert main(["run", *THREE]) == 0
+    assert {(copy["is_twin"], copy["moves_subnets"]) for copy in read_journal("copy")} == {(False, False), (True, True)}
+
+
+@pytest.mark.costly
 def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
     lanes.start_twin, lanes.company, began = hang, 0, time.monotonic()
     lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) >= 2)}
@@ -230,12 +240,16 @@ def test_a_violation_that_a_lane_reports_after_an_error_of_the_command_counts(la
 
 @pytest.mark.costly
 @pytest.mark.parametrize(
-    ("words", "subnet", "why"), [(["--jobs", "1"], False, ""), (["--keep"], False, "--keep"), (["--jobs", "3"], True, "fixes a subnet")]
+    ("words", "subnets", "why"),
+    [
+        (["--jobs", "1"], None, ""),
+        (["--keep"], None, "--keep"),
+        (["--jobs", "3"], FixedSubnets(("10.9.0.0/24",), tie="etcd names 10.9.0.2"), "10.9.0.2"),
+    ],
 )
-def test_what_forces_one_row_at_a_time(lanes, monkeypatch, capfd, words, subnet, why):
+def test_what_forces_one_row_at_a_time(lanes, monkeypatch, capfd, words, subnets, why):
     monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 3)
-    networks = {"net": {"ipam": {"config": [{"subnet": "10.9.0.0/24"}]}}} if subnet else {}
-    Path("cluster.yaml").write_text(json.dumps({"services": {"etcd": {"networks": networks}}, "networks": networks}))
+    lanes.fixed_subnets = subnets
     assert main(["run", *COPY, *ALONE, *words]) == 0
     assert not any(run["is_in_lane"] for run in read_journal("run"))
     assert why in capfd.readouterr().err

@@ -52,6 +52,14 @@ def list_binds(model: Model) -> list[Bind]:
     ]
 
 
+def list_source_paths(blueprint: Blueprint) -> list[str]:
+    """Return the paths on the Engine's host whose contents a copy gets, before `filling.py` has made its private copies."""
+    shared = [bind.path for bind in list_binds(blueprint.model) if not is_within(bind.path, STAGE)]
+    shared += [path for _, _, path in _list_mounted_files(blueprint.model)]
+    copied = [*blueprint.seeds.values(), *(path for path, exists in blueprint.staged.items() if exists)]
+    return sorted({*shared, *copied} - blueprint.emptied)
+
+
 class BindMounts:
     """The bind mounts of a project, and the facts about their sources.
 

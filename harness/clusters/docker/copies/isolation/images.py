@@ -164,11 +164,11 @@ def _list_image_users(services: Mapping[str, Model]) -> dict[str, Model]:
     users = dict(services)
     for name, service in services.items():
         users |= {f"{name}{HOOK_INFIX}{index}": hook for index, hook in enumerate(service.get("pre_start", ())) if hook.get("image")}
-        users |= {f"{name}{MOUNT_INFIX}{index}": {"image": mount["source"]} for index, mount in enumerate(_list_image_mounts(service))}
+        users |= {f"{name}{MOUNT_INFIX}{index}": {"image": mount["source"]} for index, mount in enumerate(list_image_mounts(service))}
     return users
 
 
-def _list_image_mounts(service: Model) -> list[Model]:
+def list_image_mounts(service: Model) -> list[Model]:
     return [mount for mount in service.get("volumes", ()) if mount["type"] == "image"]
 
 
@@ -220,6 +220,6 @@ def retag_builds(services: Mapping[str, dict[str, Any]]) -> dict[str, str]:
         builders.setdefault(tag, name)
     for service in services.values():  # often only one of several nodes has the `build`
         service["image"] = replacements.get(service["image"].removesuffix(":latest"), service["image"])
-        for mount in _list_image_mounts(service):  # its source may also be the name of a service with a build
+        for mount in list_image_mounts(service):  # its source may also be the name of a service with a build
             mount["source"] = (built | replacements).get(mount["source"].removesuffix(":latest"), mount["source"])
     return builders

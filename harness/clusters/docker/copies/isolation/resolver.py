@@ -49,8 +49,10 @@ def start_resolver(engine: Engine, forms: Sequence[Blueprint]) -> dict[str, str]
     wishes = {key: wish for key in blueprint.model["networks"] if (wish := _choose_addresses(key, forms)) is not None}
     if not wishes:
         return {}
-    is_internal = _forwards_from_internal_networks(engine)
-    names = {key: _create_network(engine, blueprint, key, is_internal) for key in wishes}
+    for key in wishes:
+        if key not in blueprint.moved_networks:
+            create_network(engine, blueprint, key)
+    names = {key: blueprint.model["networks"][key]["name"] for key in wishes}
     first, *others = wishes
     host = api.create_host_config(network_mode=names[first], cap_drop=["ALL"], cap_add=["NET_BIND_SERVICE"], log_config={"type": "none"})
     container = api.create_container(
@@ -78,7 +80,8 @@ def use_resolver(blueprint: Blueprint, addresses: Mapping[str, str]) -> None:
             service["dns"] = reachable[:1]
         else:
             unserved.append(name)
-    created = model[CREATED_NETWORKS] = {key: network for key, network in model["networks"].items() if key in addresses}
+    existing = {*addresses, *blueprint.moved_networks}
+    created = model[CREATED_NETWORKS] = {key: network for key, network in model["networks"].items() if key in existing}
     model["networks"] |= {key: {"name": network["name"], "external": True} for key, network in created.items()}
     if unserved:
         blueprint.notes.append(
@@ -131,9 +134,9 @@ def _forwards_from_internal_networks(engine: Engine) -> bool:
     return engine.is_podman or release is None or tuple(map(int, release.groups())) >= FIRST_FORWARDING_ENGINE
 
 
-def _create_network(engine: Engine, blueprint: Blueprint, key: str, is_internal: bool) -> str:
-    """Create a network of the model, and return its name."""
-    network = blueprint.model["networks"][key]
+def create_network(engine: Engine, blueprint: Blueprint, key: str) -> None:
+    """Create a network of the model, so that the server can work on it. Docker's exceptions propagate."""
+    network, is_internal = blueprint.model["networks"][key], _forwards_from_internal_networks(engine)
     options = network["driver_opts"] | ({} if is_internal else {MASQUERADE: "false"})
     pools = [IPAMPool(*map(pool.get, ("subnet", "ip_range", "gateway", "aux_addresses"))) for pool in _list_pools(network)]
     engine.api.create_network(
@@ -145,4 +148,3 @@ def _create_network(engine: Engine, blueprint: Blueprint, key: str, is_internal:
         labels=network["labels"] | {PROJECT: blueprint.project, NETWORK_KEY: key},
         enable_ipv6=network.get("enable_ipv6"),
     )
-    return str(network["name"])

@@ -32,6 +32,7 @@ class Blueprint:
     folder_owners  those that alone mount the data folder of a well-known server
     original_tags  service with a build -> the tags that its image may have in the original
     gaps           what the copy lacks, or its servers share, each as a clause, since that may explain a failed start
+    moved_networks  the keys of those that exist already, with another subnet than their fixed one
     """
 
     id: str
@@ -52,6 +53,7 @@ class Blueprint:
     original_folders: list[SettingsFolder] = field(default_factory=list)
     storage_differences: dict[str, str] = field(default_factory=dict)
     hosting: Hosting = field(default_factory=Hosting)
+    moved_networks: set[str] = field(default_factory=set)
 
     @property
     def project(self) -> str:
