@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.secrets.masking import mask
-from splitbrain.harness.core.settings.registry import list_registered
+from splitbrain.harness.core.settings.registry import list_installed_targets, list_registered
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.machine_load import CpuMeter
 from splitbrain.harness.core.util.memory import list_shared_free_memory
@@ -124,6 +124,7 @@ def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
 def _find_subnet_tie(located: Plan, copy: Copy) -> str:
     from splitbrain.harness.clusters.docker.copies.isolation.subnet_ties import find_subnet_tie
 
-    if located.target and located.target not in list_registered("targets"):
+    built_in = set(list_registered("targets")) - {installed.name for installed in list_installed_targets()}
+    if located.target and located.target not in built_in:
         return "your target may use its addresses"
     return find_subnet_tie(copy, [located.via, located.target_options, located.workload_options])

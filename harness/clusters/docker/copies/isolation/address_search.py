@@ -1,30 +1,24 @@
-"""Finds text that refers to addresses of some IPv4 subnets, in settings and in archives of files.
-
-It errs towards finding one: any address that begins with a subnet's whole octets counts, and so does one that a script completes.
-"""
+"""Searches an archive of files for references to some subnets (`address_patterns.py`), also within the archives that it holds."""
 
 from __future__ import annotations
 
-import contextlib
 import gzip
 import io
-import re
 import tarfile
 import time
 import zipfile
-import zlib
-from collections.abc import Iterator, Sequence
-from ipaddress import IPv4Network
+from collections.abc import Iterator
+from pathlib import PurePosixPath
 from typing import IO, NamedTuple
+
+from splitbrain.harness.clusters.docker.copies.isolation.address_patterns import AddressPatterns
 
 CHUNK_BYTES = 1 << 20
 OVERLAP_BYTES = 64  # more than the longest match
-MAX_PACKED_BYTES = 256 << 20  # a compressed file is unpacked from memory
-MAX_NESTING = 3  # such as a jar in a jar in a zip file
-ZIP, GZIP = b"PK\x03\x04", b"\x1f\x8b\x08"
-PLACEHOLDER = r"""[$%*{"']"""  # where a variable, a wildcard or the end of a string stands for the rest of an address
-RANGE = re.compile(rb"(?<![\d.])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2})\b(?!\.)|[/ \t]+(255(?:\.\d{1,3}){3}))")
-DAMAGED = (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, EOFError)
+MAX_PACKED_BYTES = 256 << 20  # an archive is unpacked from memory
+MAX_NESTING = 4  # such as a jar in a jar in a compressed tar file
+ZIP, GZIP, TAR, TAR_AT = b"PK\x03\x04", b"\x1f\x8b\x08", b"ustar", 257
+LIBRARY_FOLDERS = ("lib", "usr/lib", "usr/lib64", "usr/share", "usr/include", "usr/local/lib", "usr/local/share", "var/lib/dpkg")
 
 
 class SearchAbandoned(Exception):
@@ -39,82 +33,67 @@ class Mention(NamedTuple):
 
 
 class AddressSearch:
-    """With `finds_ranges`, wider ranges such as 10.0.0.0/8 or 10.% count too. A search of files ends at `deadline`, a time.monotonic()."""
+    """Programs and libraries count only if they have an address; any other text, with any reference. `deadline` is a time.monotonic()."""
 
-    def __init__(self, subnets: Sequence[str], finds_ranges: bool, deadline: float = float("inf")) -> None:
-        self._subnets = [IPv4Network(subnet, strict=False) for subnet in subnets]
-        self._patterns = [pattern for subnet in self._subnets for pattern in _compile_patterns(subnet, finds_ranges)]
-        self._finds_ranges, self._deadline = finds_ranges, deadline
-
-    def search_text(self, data: bytes) -> str:
-        """Return the first reference, or ""."""
-        for pattern in self._patterns:
-            if found := pattern.search(data):
-                return found[0].decode()
-        if self._finds_ranges:
-            return next((found[0].decode() for found in RANGE.finditer(data) if self._is_partial_cover(found)), "")
-        return ""
+    def __init__(self, patterns: AddressPatterns, deadline: float) -> None:
+        self.patterns, self._deadline = patterns, deadline
 
     def search_tar(self, stream: IO[bytes]) -> Mention | None:
-        """Return the first reference in the files of a tar stream. Raise SearchAbandoned if they are too many, too large or unreadable."""
-        with tarfile.open(fileobj=stream, mode="r|", bufsize=CHUNK_BYTES // 16) as archive:
-            for member in archive:
-                if member.isfile() and (file := archive.extractfile(member)) and (text := self._search_file(member.name, file)):
-                    return Mention(text, member.name)
+        """Return the first mention in the files of a tar stream. Raise SearchAbandoned if they are too many, too large or unreadable."""
+        for name, file in _read_tar(stream):
+            if text := self._search_file(name, file):
+                return Mention(text, name)
         return None
 
-    def _is_partial_cover(self, found: re.Match[bytes]) -> bool:
-        """Return whether a range has addresses of the subnets. One that has all addresses suits any other subnet too."""
-        try:
-            wide = IPv4Network(f"{found[1].decode()}/{(found[2] or found[3]).decode()}", strict=False)
-        except ValueError:
-            return False
-        return wide.prefixlen > 0 and any(wide.overlaps(subnet) for subnet in self._subnets)
-
     def _search_file(self, name: str, file: IO[bytes], depth: int = 0) -> str:
+        """`name` is that of the outermost file."""
         data = file.read(CHUNK_BYTES)
-        if not data.startswith((ZIP, GZIP)):
-            return self._search_rest(data, file)
+        if not _is_packed(data):
+            return self._search_plain_file(name, data, file)
         data += file.read(MAX_PACKED_BYTES)
         if len(data) > MAX_PACKED_BYTES or depth >= MAX_NESTING:
-            raise SearchAbandoned(f"/{name} is too large or too deeply packed")
+            raise SearchAbandoned(f"{PurePosixPath(name).name} is too large or too deeply packed")
         try:
-            with contextlib.suppress(*DAMAGED):  # it only begins like a compressed file
-                return next(filter(None, (self._search_file(name, part, depth + 1) for part in _unpack(data))), "")
-        except (NotImplementedError, RuntimeError) as error:  # an unknown method, or a password
-            raise SearchAbandoned(f"/{name} cannot be unpacked") from error
-        return self.search_text(data)
+            return next(filter(None, (self._search_file(name, part, depth + 1) for part in _unpack(data))), "")
+        except SearchAbandoned:
+            raise
+        except Exception:  # each method of compression has errors of its own
+            raise SearchAbandoned(f"{PurePosixPath(name).name} cannot be unpacked") from None
 
-    def _search_rest(self, data: bytes, file: IO[bytes]) -> str:
+    def _search_plain_file(self, name: str, data: bytes, file: IO[bytes]) -> str:
         """Search `data`, and then what is left of the file."""
+        is_code = b"\0" in data or name.startswith(tuple(f"{folder}/" for folder in LIBRARY_FOLDERS))
+        find = self.patterns.find_address if is_code else self.patterns.find_reference
         while True:
             if time.monotonic() > self._deadline:
                 raise SearchAbandoned("they are too many")
-            if text := self.search_text(data):
+            if text := find(data):
                 return text
             if not (chunk := file.read(CHUNK_BYTES)):
                 return ""
             data = data[-OVERLAP_BYTES:] + chunk
 
 
+def _is_packed(start: bytes) -> bool:
+    is_executable_jar = start.startswith(b"#!") and ZIP in start
+    return start.startswith((ZIP, GZIP)) or start.startswith(TAR, TAR_AT) or is_executable_jar
+
+
 def _unpack(data: bytes) -> Iterator[IO[bytes]]:
+    packed = io.BytesIO(data)
     if data.startswith(GZIP):
-        yield io.BufferedReader(gzip.GzipFile(fileobj=io.BytesIO(data)))
-        return
-    with zipfile.ZipFile(io.BytesIO(data)) as archive:
-        for member in archive.infolist():
-            with archive.open(member) as file:
-                yield file
+        yield io.BufferedReader(gzip.GzipFile(fileobj=packed))
+    elif data.startswith(TAR, TAR_AT):
+        yield from (file for _, file in _read_tar(packed))
+    else:
+        with zipfile.ZipFile(packed) as archive:
+            for member in archive.infolist():
+                with archive.open(member) as file:
+                    yield file
 
 
-def _compile_patterns(subnet: IPv4Network, finds_wildcards: bool) -> Iterator[re.Pattern[bytes]]:
-    """Each pattern begins with plain text, since `re` finds that far sooner."""
-    octets = str(subnet.network_address).split(".")
-    fixed = min(3, max(1, subnet.prefixlen // 8))
-    free = 3 - fixed  # the octets between the fixed ones and the last
-    rests = {fixed: rf"(?:(?:\d{{1,3}}\.){{{free}}}\d{{0,3}}|(?:\d{{1,3}}\.){{0,{free}}}{PLACEHOLDER})"}
-    if finds_wildcards:
-        rests |= dict.fromkeys(range(1, fixed), "[$%*]")
-    for count, rest in rests.items():
-        start = re.escape(".".join(octets[:count]) + ".")
-        yield re.compile(rf"{start}(?<![\d.]{start}){rest}".encode())
+def _read_tar(stream: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=64 << 10) as archive:
+        for member in archive:
+            if member.isfile() and (file := archive.extractfile(member)):
+                yield member.name, file

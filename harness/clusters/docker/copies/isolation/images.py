@@ -66,8 +66,8 @@ class ImageSupply:
     def provide(self, model: Model, offline: bool, reuse: bool) -> None:
         """Leave each service with only an `image`. With `reuse`, what was built before is not built again. Raise SetupError."""
         self._variables = _take_secret_values(model)
-        builders = retag_builds(_list_image_users(model["services"]))
-        services = _list_image_users(model["services"])
+        builders = retag_builds(list_image_users(model["services"]))
+        services = list_image_users(model["services"])
         pulled = {service["image"]: name for name, service in services.items() if service["image"] not in builders}
         ids = {tag: self.engine.image_id(tag) for tag in (*builders, *pulled)}
         missing = {tag: name for tag, name in (builders | pulled).items() if not ids[tag]}
@@ -90,7 +90,7 @@ class ImageSupply:
             service["pull_policy"] = "never"
 
     def _pull(self, model: Model, name: str) -> None:
-        tag = _list_image_users(model["services"])[name]["image"]
+        tag = list_image_users(model["services"])[name]["image"]
         self.say(f"pulling the image {tag}")
         completed = self._run(model, ["pull", "--quiet", name])
         if not self.engine.image_id(tag):
@@ -136,7 +136,7 @@ class ImageSupply:
 
     def _run(self, model: Model, words: Sequence[str]) -> Completed:
         """Run Compose on a file that has only what concerns images."""
-        users = _list_image_users(model["services"])
+        users = list_image_users(model["services"])
         services = {name: {key: service[key] for key in IMAGE_KEYS if key in service} for name, service in users.items()}
         file = self.folder / "images.json"
         file.write_text(json.dumps({"services": services, "secrets": model.get("secrets", {})}, ensure_ascii=False), encoding="utf-8")
@@ -159,22 +159,22 @@ def _take_secret_values(model: Model) -> dict[str, str]:
     return variables
 
 
-def _list_image_users(services: Mapping[str, Model]) -> dict[str, Model]:
+def list_image_users(services: Mapping[str, Model]) -> dict[str, Model]:
     """Return the services, and as if they were such, the `pre_start` hooks with an image of their own and the mounts of an image."""
     users = dict(services)
     for name, service in services.items():
         users |= {f"{name}{HOOK_INFIX}{index}": hook for index, hook in enumerate(service.get("pre_start", ())) if hook.get("image")}
-        users |= {f"{name}{MOUNT_INFIX}{index}": {"image": mount["source"]} for index, mount in enumerate(list_image_mounts(service))}
+        users |= {f"{name}{MOUNT_INFIX}{index}": {"image": mount["source"]} for index, mount in enumerate(_list_image_mounts(service))}
     return users
 
 
-def list_image_mounts(service: Model) -> list[Model]:
+def _list_image_mounts(service: Model) -> list[Model]:
     return [mount for mount in service.get("volumes", ()) if mount["type"] == "image"]
 
 
 def name_default_images(services: Mapping[str, dict[str, Any]], project: str) -> None:
     """Spell out the tag that Compose gives a build in the original, where another service uses it. That one would get an old image."""
-    used = {service.get("image", "").removesuffix(":latest") for service in _list_image_users(services).values()}
+    used = {service.get("image", "").removesuffix(":latest") for service in list_image_users(services).values()}
     for name, service in services.items():
         for tag in used.intersection([f"{project}-{name}", f"{project}_{name}"]):
             service.setdefault("image", tag)
@@ -220,6 +220,6 @@ def retag_builds(services: Mapping[str, dict[str, Any]]) -> dict[str, str]:
         builders.setdefault(tag, name)
     for service in services.values():  # often only one of several nodes has the `build`
         service["image"] = replacements.get(service["image"].removesuffix(":latest"), service["image"])
-        for mount in list_image_mounts(service):  # its source may also be the name of a service with a build
+        for mount in _list_image_mounts(service):  # its source may also be the name of a service with a build
             mount["source"] = (built | replacements).get(mount["source"].removesuffix(":latest"), mount["source"])
     return builders

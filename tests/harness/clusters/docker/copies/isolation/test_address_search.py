@@ -2,12 +2,14 @@
 
 import gzip
 import io
+import math
 import tarfile
 import zipfile
 
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.isolation import address_search
+from splitbrain.harness.clusters.docker.copies.isolation.address_patterns import AddressPatterns
 from splitbrain.harness.clusters.docker.copies.isolation.address_search import AddressSearch, Mention, SearchAbandoned
 
 SUBNET = "172.28.0.0/16"
@@ -22,15 +24,18 @@ def zip_up(content):
     return packed.getvalue()
 
 
-def search_file(content, **options):
+def tar_up(content, name="etc/file"):
     stream = io.BytesIO()
     with tarfile.open(fileobj=stream, mode="w") as archive:
-        for name, data in {"first": b"nothing", "etc/file": content}.items():
-            member = tarfile.TarInfo(name)
+        for path, data in {"first": b"nothing", name: content}.items():
+            member = tarfile.TarInfo(path)
             member.size = len(data)
             archive.addfile(member, io.BytesIO(data))
-    stream.seek(0)
-    return AddressSearch([SUBNET], finds_ranges=False, **options).search_tar(stream)
+    return stream.getvalue()
+
+
+def search_file(content, name="etc/file", deadline=math.inf):
+    return AddressSearch(AddressPatterns([SUBNET]), deadline).search_tar(io.BytesIO(tar_up(content, name)))
 
 
 @pytest.mark.parametrize(
@@ -38,10 +43,9 @@ def search_file(content, **options):
     [
         (SUBNET, "sentinel monitor main 172.28.0.10 6379 2"),
         (SUBNET, "host all all 172.28.0.0/16 trust"),
-        (SUBNET, "redis-cli -h 172.28.0.$i"),
-        (SUBNET, "172.28.${rack}.2"),
-        (SUBNET, "grant all to app@'172.28.%'"),
-        (SUBNET, '"172.28." + rest'),
+        (SUBNET, "redis-cli -h 172.28.5.$i"),
+        (SUBNET, "PREFIX=172.28.0"),
+        (SUBNET, r"grep '^172\.28\.0\.'"),
         ("10.5.0.0/24", "seed-10.5.0.{1..3}"),
         ("10.5.0.16/28", "10.5.0.17"),
         ("10.5.16.0/20", "10.5.31.4"),
@@ -49,43 +53,74 @@ def search_file(content, **options):
     ],
 )
 def test_an_address_counts_even_if_a_script_completes_it(subnet, text):
-    assert AddressSearch(["192.0.2.0/24", subnet], finds_ranges=False).search_text(text.encode())
-
-
-@pytest.mark.parametrize("text", ["10.0.0.0/8", "10.0.0.0 255.0.0.0", "10.0.0.0/255.0.0.0", "app@'10.%'", "10.5.*"])
-def test_a_wider_range_counts_if_ranges_do(text):
-    assert AddressSearch(["10.5.1.0/24"], finds_ranges=True).search_text(text.encode())
-    assert not AddressSearch(["10.5.1.0/24"], finds_ranges=False).search_text(text.encode())
-
-
-@pytest.mark.parametrize("text", ["mariadb:10.5.12", "110.5.0.2", "1.10.5.0.2", "10.50.0.2", "0.0.0.0/0", "192.168.0.0/16", "10.0.0.0/99"])
-def test_other_numbers_do_not_count(text):
-    assert not AddressSearch(["10.5.0.0/16"], finds_ranges=True).search_text(text.encode())
+    assert AddressPatterns(["192.0.2.0/24", subnet]).find_address(text.encode())
 
 
 @pytest.mark.parametrize(
-    "content",
-    [SETTING, gzip.compress(SETTING), zip_up(SETTING), zip_up(zip_up(SETTING)), b"PK\x03\x04 " + SETTING, gzip.compress(b"")[:5] + SETTING],
-    ids=["plain", "gzip", "jar", "jar in a jar", "like a jar", "like gzip"],
+    "text",
+    [
+        *["10.0.0.0/8", "10.0.0.0 255.0.0.0", "10.0.0.0/255.0.0.0", "172.16.0.0/12", "app@'10.%'", "10.5.*", "10.5/16"],
+        *["10.5.${rack}.2", "PREFIX=10.5.3", "hostname -I | grep 10.5", "10.5.", r'["\"10.5.\" + rest"]', r'["^10\\.5\\."]'],
+    ],
 )
-def test_the_file_that_names_an_address_is_found(content):
-    assert search_file(content) == Mention("172.28.0.10", "etc/file")
+def test_a_shorter_start_or_a_wider_range_is_a_reference_but_no_address(text):
+    patterns = AddressPatterns(["10.5.0.0/16"])
+    assert patterns.find_reference(text.encode())
+    assert not patterns.find_address(text.encode())
+
+
+@pytest.mark.parametrize("text", ["10.5.2.1", "110.5.1.2", "1.10.5.1.2", "10.5.10.2", "0.0.0.0/0", "192.168.1.0/24", "10.0.0.0/99"])
+def test_other_numbers_do_not_count(text):
+    assert not AddressPatterns(["10.5.1.0/24"]).find_reference(text.encode())
+
+
+def test_a_range_counts_only_in_text_outside_the_libraries():
+    private = b"172.16.0.0/12"
+    assert search_file(private, "etc/pg_hba.conf")
+    assert not search_file(private, "usr/lib/python3/ipaddress.py")
+    assert not search_file(b"\0" + private, "usr/local/bin/etcd")
+    assert search_file(b"\0" + SETTING, "usr/lib/app")
+
+
+PACKED = {
+    "plain": SETTING,
+    "gzip": gzip.compress(SETTING),
+    "jar": zip_up(SETTING),
+    "executable jar": b"#!/bin/sh\nexec java -jar $0\n" + zip_up(SETTING),
+    "jar in a jar in a tarball": gzip.compress(tar_up(zip_up(zip_up(SETTING)))),
+}
+
+
+@pytest.mark.parametrize("form", PACKED)
+def test_the_file_that_names_an_address_is_found(form):
+    assert search_file(PACKED[form]) == Mention("172.28.0.10", "etc/file")
 
 
 def test_an_address_is_found_wherever_a_large_file_is_cut(monkeypatch):
     monkeypatch.setattr(address_search, "CHUNK_BYTES", 512)
-    assert all(search_file(b" " * padding + SETTING) for padding in range(490, 520))
+    assert all(search_file(b"\0" * padding + SETTING) for padding in range(490, 520))
 
 
 def test_files_without_an_address_have_no_mention():
     assert search_file(zip_up(b"172.29.0.10")) is None
 
 
-def test_a_search_that_cannot_end_does_not_pass_for_one_without_a_mention(monkeypatch):
+UNREADABLE = {
+    "nested too deeply": zip_up(zip_up(zip_up(zip_up(zip_up(SETTING))))),
+    "cut off": zip_up(SETTING)[:-30],
+    "with trailing bytes": gzip.compress(SETTING) + b"signature",
+}
+
+
+@pytest.mark.parametrize("form", UNREADABLE)
+def test_an_unreadable_archive_does_not_pass_for_one_without_a_mention(form):
+    with pytest.raises(SearchAbandoned):
+        search_file(UNREADABLE[form])
+
+
+def test_a_search_has_limits_on_time_and_memory(monkeypatch):
     with pytest.raises(SearchAbandoned):
         search_file(b"nothing", deadline=0)
-    with pytest.raises(SearchAbandoned):
-        search_file(zip_up(zip_up(zip_up(zip_up(SETTING)))))
     monkeypatch.setattr(address_search, "MAX_PACKED_BYTES", 10)
     with pytest.raises(SearchAbandoned):
         search_file(zip_up(SETTING))

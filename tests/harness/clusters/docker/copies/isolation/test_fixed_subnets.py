@@ -29,6 +29,10 @@ def test_a_fixed_address_alone_is_no_tie():
     assert describe({}) == FixedSubnets((SUBNET,), images=("redis",))
 
 
+def test_the_image_of_a_hook_is_searched_too():
+    assert describe({"pre_start": [{"image": "migrations", "command": ["migrate"]}]}).images == ("migrations", "redis")
+
+
 def test_a_project_without_a_fixed_subnet_needs_no_search():
     assert describe({"networks": {"default": {}}}, networks={"default": {}}) is None
 
@@ -49,6 +53,7 @@ def test_a_setting_that_names_an_address_is_a_tie(service):
 
 def test_what_cannot_be_read_or_moved_is_a_tie():
     assert describe({}, set_up="./form-cluster").tie
+    assert describe({"networks": {"default": {}}}, networks={"default": {"ipam": {"config": [{"subnet": "173.20.0.0/16"}]}}}).tie
     assert describe({}, networks={"default": {"ipam": {"config": [{"subnet": SUBNET}, {"subnet": "fd00:1::/64"}]}}}).tie
 
 
