@@ -8,6 +8,7 @@ from ipaddress import IPv4Network
 
 DOT = r"\\{0,2}\."  # also in a regular expression, and in JSON that has one
 NO_MORE_OCTETS = rf"(?!\d|{DOT}\d)"
+BEFORE_OTHER_NUMBERS = r"[\d.M]"  # M10.5.0 is a rule of many time zones
 RANGE = re.compile(rb"(?<![\d.])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2})\b(?!\.\d)|[/ \t]+(255(?:\.\d{1,3}){3}))")
 DOCKER_POOLS = (IPv4Network("172.16.0.0/12"), IPv4Network("192.168.0.0/16"))
 LARGEST_DOCKER_SUBNET = 16
@@ -60,4 +61,5 @@ def _compile_starts(subnet: IPv4Network) -> list[re.Pattern[bytes]]:
 def _compile(subnet: IPv4Network, count: int, rest: str) -> re.Pattern[bytes]:
     """Return the pattern of so many of a subnet's octets, and then `rest`. It begins with plain text, since `re` finds that far sooner."""
     first, *others = str(subnet.network_address).split(".")[:count]
-    return re.compile(rf"{first}(?<![\d.]{first}){''.join(DOT + octet for octet in others)}{rest}".encode())
+    start = f"{first}(?<!{BEFORE_OTHER_NUMBERS}{first})"
+    return re.compile((DOT.join([start, *others]) + rest).encode())

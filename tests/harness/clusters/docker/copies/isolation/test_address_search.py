@@ -69,7 +69,9 @@ def test_a_shorter_start_or_a_wider_range_is_a_reference_but_no_address(text):
     assert not patterns.find_address(text.encode())
 
 
-@pytest.mark.parametrize("text", ["10.5.2.1", "110.5.1.2", "1.10.5.1.2", "10.5.10.2", "0.0.0.0/0", "192.168.1.0/24", "10.0.0.0/99"])
+@pytest.mark.parametrize(
+    "text", ["10.5.2.1", "M10.5.1", "110.5.1.2", "1.10.5.1.2", "10.5.10.2", "0.0.0.0/0", "192.168.1.0/24", "10.0.0.0/99"]
+)
 def test_other_numbers_do_not_count(text):
     assert not AddressPatterns(["10.5.1.0/24"]).find_reference(text.encode())
 
