@@ -51,10 +51,10 @@ class DockerSite:
         assert self._endpoints is not None
         return self._endpoints.divert if self.spec.attach.is_borrowed else None
 
-    def count_arrivals(self) -> int | None:
+    def count_arrivals(self, is_complete: bool) -> int | None:
         """Return a number that changes with each packet for a node, or None if it is unknown."""
         assert self._endpoints is not None
-        return self._endpoints.count_arrivals()
+        return self._endpoints.count_arrivals(is_complete)
 
     def may_lead_to_nodes(self, host: str, port: int) -> bool:
         """Return whether an address belongs to the nodes or their networks."""

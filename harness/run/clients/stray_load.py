@@ -6,7 +6,8 @@ A sampled write is *stray* if all this happens between its invocation and its ac
 2. The run's processes send data to an address that is not a node's. So it has not gone through a Unix socket or a file either.
 
 This needs no fault, and also finds a client that strays for only one of several nodes. Other traffic can hide a stray write, but cannot
-make one. The second fact is expensive to read, so that is done only after a write that showed the first.
+make one. The second fact is expensive to read, so that is done only after a write that showed the first. Likewise, the nodes' own
+counters are read only after a write that this machine has not sent into their networks.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ SAMPLE_EVERY_NS = 20_000_000
 class CountsArrivals(Protocol):
     """A cluster that can see the traffic to its nodes."""
 
-    def count_arrivals(self) -> int | None:
-        """Return a number that changes with each packet for a node, or None if it is unknown."""
+    def count_arrivals(self, is_complete: bool) -> int | None:
+        """Return a number that changes with each packet for a node, or None if it is unknown. Unless `is_complete`, it may miss some."""
 
     def may_lead_to_nodes(self, host: str, port: int) -> bool:
         """Return whether an address belongs to the nodes or their networks."""
@@ -54,6 +55,7 @@ class StrayLoadWatch:
         self._report = report
         self._sample: Sample | None = None
         self._next_sample_ns = 0
+        self._counts_all = False
         self._close_looks_left = 0
         self._unexplained = 0
         self.is_found = False
@@ -68,8 +70,11 @@ class StrayLoadWatch:
                 self._begin_sample(self._cluster, op)
         elif op.process == self._sample.process:
             sample, self._sample = self._sample, None
-            if op.type == OK and self._cluster.count_arrivals() == sample.arrivals:
+            if op.type != OK or self._cluster.count_arrivals(self._counts_all) != sample.arrivals:
+                return
+            if self._counts_all:
                 self._find_destination(self._cluster, sample)
+            self._counts_all = True
 
     def _begin_sample(self, cluster: CountsArrivals, op: Op) -> None:
         self._next_sample_ns = op.time + SAMPLE_EVERY_NS
@@ -77,7 +82,7 @@ class StrayLoadWatch:
         if self._close_looks_left:
             self._close_looks_left -= 1
             segments = {each.inode: each.segments for each in list_outgoing_connections()}
-        if (arrivals := cluster.count_arrivals()) is not None:
+        if (arrivals := cluster.count_arrivals(self._counts_all)) is not None:
             self._sample = Sample(op.process, arrivals, segments)
 
     def _find_destination(self, cluster: CountsArrivals, sample: Sample) -> None:

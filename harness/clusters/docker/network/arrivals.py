@@ -10,14 +10,16 @@ RECEIVED_PACKETS, SENT_PACKETS = 1, 9  # columns of /proc/net/dev
 SHARED_BRIDGE = "docker0"  # its containers need have nothing to do with each other
 
 
-def count_arrivals(snapshots: Sequence[ContainerSnapshot]) -> int | None:
+def count_arrivals(snapshots: Sequence[ContainerSnapshot], is_complete: bool) -> int | None:
     """Return the sum of the packets that the containers have received, and that the host has sent into their networks; None if unknown.
 
     The first includes their loopback, where the forwarder connects. The second covers an application that is not among them.
+    Unless `is_complete`, only the second is counted, which takes one file however many they are.
     """
     bridges = {bridge for snapshot in snapshots for bridge in snapshot.bridges.values()} - {SHARED_BRIDGE}
+    pids = [snapshot.pid for snapshot in snapshots if snapshot.netns and is_complete]
     try:
-        received = sum(sum(_read_column(snapshot.pid, RECEIVED_PACKETS).values()) for snapshot in snapshots if snapshot.netns)
+        received = sum(sum(_read_column(pid, RECEIVED_PACKETS).values()) for pid in pids)
         sent = _read_column("thread-self", SENT_PACKETS)
     except OSError:  # a container has just ended
         return None

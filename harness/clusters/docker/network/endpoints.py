@@ -176,11 +176,11 @@ class Endpoints:
             return await self._try_address(node, port) == "open"
         return await asyncio.to_thread(self._forwarder.accepts, node, port)
 
-    def count_arrivals(self) -> int | None:
+    def count_arrivals(self, is_complete: bool) -> int | None:
         """Return a number that changes with each packet for a node, or None unless the containers are on this machine."""
         if not self._is_local or not self._engine.endpoint.url.startswith("unix:"):  # over TCP, `docker exec` would look like a client
             return None
-        return count_arrivals(list(self._snapshots.values()))
+        return count_arrivals(list(self._snapshots.values()), is_complete)
 
     def may_lead_to_nodes(self, host: str, port: int) -> bool:
         """Return whether an address is on the nodes' networks, or has a port that one of them publishes."""

@@ -33,12 +33,15 @@ while data := client.recv(1):
 """
 
 
-def is_reported(arrivals=lambda: 7, sends=lambda index: True, f="add", outcome=OK, is_proxy=False, is_node=False):
+def is_reported(arrivals=lambda: 7, sends=lambda index: True, f="add", outcome=OK, is_proxy=False, is_node=False, sent=None):
+    def count_arrivals(is_complete):
+        return arrivals() if is_complete or sent is None else sent
+
     with contextlib.ExitStack() as stack:
         node_port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
         port = int(subprocess.check_output([sys.executable, "-S", "-c", ECHO_SERVER, *[str(node_port)] * is_proxy]))
         client = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
-        cluster = SimpleNamespace(count_arrivals=arrivals, may_lead_to_nodes=lambda host, port: is_node or port == node_port)
+        cluster = SimpleNamespace(count_arrivals=count_arrivals, may_lead_to_nodes=lambda host, port: is_node or port == node_port)
         reports = []
         watch = StrayLoadWatch(cluster, ["read"], lambda address, writes: reports.append(address))
         for index in range(30):
@@ -62,6 +65,7 @@ def test_other_traffic_to_the_nodes_does_not_hide_them():
 
 INNOCENT = {
     "a proxy passes each on": {"arrivals": itertools.count().__next__},
+    "the forwarder, which this machine's counters miss": {"arrivals": itertools.count().__next__, "sent": 0},
     "a proxy passes them on later": {"is_proxy": True},
     "a published port": {"is_node": True},
     "a remote Engine": {"arrivals": lambda: None},
@@ -89,4 +93,4 @@ def test_a_stray_load_withdraws_the_verdict(tmp_path):
 def test_a_packet_for_an_application_in_the_nodes_network_counts(monkeypatch, interface, is_arrival):
     node = SimpleNamespace(pid=1, netns=1, bridges={"own": "br-own", "bridge": "docker0"})
     monkeypatch.setattr(counters, "_read_column", lambda process, column: {} if process == node.pid else {interface: 1})
-    assert bool(counters.count_arrivals([node])) is is_arrival
+    assert bool(counters.count_arrivals([node], is_complete=True)) is is_arrival
