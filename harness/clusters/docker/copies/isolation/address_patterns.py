@@ -9,9 +9,10 @@ from ipaddress import IPv4Network
 DOT = r"\\{0,2}\."  # also in a regular expression, and in JSON that has one
 NO_MORE_OCTETS = rf"(?!\d|{DOT}\d)"
 BEFORE_OTHER_NUMBERS = r"[\d.M]"  # M10.5.0 is a rule of many time zones
+# Such as 10.0.0.0/8, 10.0.0.0/255.0.0.0 or 10.0.0.0 255.0.0.0.
 RANGE = re.compile(rb"(?<![\d.])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2})\b(?!\.\d)|[/ \t]+(255(?:\.\d{1,3}){3}))")
-DOCKER_POOLS = (IPv4Network("172.16.0.0/12"), IPv4Network("192.168.0.0/16"))
-LARGEST_DOCKER_SUBNET = 16
+DOCKER_POOLS = (IPv4Network("172.16.0.0/12"), IPv4Network("192.168.0.0/16"))  # from which it chooses by default
+LARGEST_DOCKER_SUBNET = 16  # the length of its prefix
 
 
 class AddressPatterns:
@@ -32,7 +33,7 @@ class AddressPatterns:
         return _find_first([*self._addresses, *self._starts], data) or next(ranges, "")
 
     def _is_decisive(self, found: re.Match[bytes]) -> bool:
-        """Return whether a range may have only one of the fixed subnet and its replacement."""
+        """Return whether a range may cover the fixed subnet but not its replacement, or the other way round."""
         try:
             wide = IPv4Network(f"{found[1].decode()}/{(found[2] or found[3]).decode()}", strict=False)
         except ValueError:
@@ -46,12 +47,14 @@ def _find_first(patterns: Sequence[re.Pattern[bytes]], data: bytes) -> str:
 
 
 def _compile_addresses(subnet: IPv4Network) -> list[re.Pattern[bytes]]:
+    """For 172.28.0.0/16, these match 172.28.5.9, 172.28.5.$i and 172.28.0."""
     fixed = min(3, max(1, subnet.prefixlen // 8))
     other_octets = rf"(?:{DOT}\d{{1,3}}){{{3 - fixed}}}{DOT}\d{{0,3}}"
     return [_compile(subnet, fixed, other_octets), _compile(subnet, 3, NO_MORE_OCTETS)]
 
 
 def _compile_starts(subnet: IPv4Network) -> list[re.Pattern[bytes]]:
+    """For 172.28.0.0/16, these match 172.28, 172.% and 172.28.5."""
     starts = [_compile(subnet, 2, NO_MORE_OCTETS), _compile(subnet, 1, rf"{DOT}[$%*]")]
     if subnet.prefixlen < 24:
         starts.append(_compile(subnet, 2, rf"{DOT}\d{{1,3}}{NO_MORE_OCTETS}"))

@@ -33,7 +33,10 @@ class Mention(NamedTuple):
 
 
 class AddressSearch:
-    """Programs and libraries count only if they have an address; any other text, with any reference. `deadline` is a time.monotonic()."""
+    """Searches binary files and libraries with `find_address`, and other files with `find_reference`.
+
+    It gives up when time.monotonic() has passed `deadline`.
+    """
 
     def __init__(self, patterns: AddressPatterns, deadline: float) -> None:
         self.patterns, self._deadline = patterns, deadline
