@@ -146,12 +146,17 @@ def is_own_bridge(network: Model) -> bool:
     return not network.get("external") and network.get("driver", "bridge") in ("bridge", "default")
 
 
+def list_pools(network: Model) -> list[Model]:
+    """Return the entries of a network's `ipam.config`."""
+    return list(network.get("ipam", {}).get("config") or ())
+
+
 def list_fixed_subnets(model: Model) -> list[str]:
     """Return the subnets that the file of an original or a copy prescribes for the copy."""
     used = {key for service in model["services"].values() for key in service.get("networks", ())}
     networks = model.get("networks", {}) | model.get(CREATED_NETWORKS, {})
     bridges = [network for key, network in networks.items() if key in used and is_own_bridge(network)]
-    return [pool["subnet"] for network in bridges for pool in network.get("ipam", {}).get("config") or () if "subnet" in pool]
+    return [pool["subnet"] for network in bridges for pool in list_pools(network) if "subnet" in pool]
 
 
 def has_fixed_subnet(model: Model) -> bool:

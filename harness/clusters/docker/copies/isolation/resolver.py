@@ -20,7 +20,13 @@ from docker.types import IPAMConfig, IPAMPool
 
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.copies.isolation import resolver_program
-from splitbrain.harness.clusters.docker.copies.isolation.networks import BRIDGE_NAME, CREATED_NETWORKS, NO_RESOLVER, count_replicas
+from splitbrain.harness.clusters.docker.copies.isolation.networks import (
+    BRIDGE_NAME,
+    CREATED_NETWORKS,
+    NO_RESOLVER,
+    count_replicas,
+    list_pools,
+)
 from splitbrain.harness.clusters.docker.copies.isolation.original import NETWORK_KEY
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.engine.engine import Engine
@@ -96,7 +102,7 @@ def _choose_addresses(key: str, forms: Sequence[Blueprint]) -> dict[str, str] | 
     will_be_replaced = any(_drop_bridge_name(other) != _drop_bridge_name(network) for other in later)
     if will_be_replaced or network.get("enable_ipv4") is False:  # Docker's SDK cannot create a network without IPv4
         return None
-    pools = [pool for pool in _list_pools(network) if "subnet" in pool]
+    pools = [pool for pool in list_pools(network) if "subnet" in pool]
     members = [service for form in forms for service in form.model["services"].values() if key in service.get("networks", ())]
     return choose_spare_addresses(pools, members) if pools else {}
 
@@ -121,10 +127,6 @@ def choose_spare_addresses(pools: Sequence[Model], services: Collection[Model]) 
     return chosen
 
 
-def _list_pools(network: Model) -> list[Model]:
-    return list(network.get("ipam", {}).get("config") or ())
-
-
 def _drop_bridge_name(network: Model) -> Model:
     return network | {"driver_opts": network["driver_opts"] | {BRIDGE_NAME: ""}}
 
@@ -138,7 +140,7 @@ def create_network(engine: Engine, blueprint: Blueprint, key: str) -> None:
     """Create a network of the model, so that the server can work on it. Docker's exceptions propagate."""
     network, is_internal = blueprint.model["networks"][key], _forwards_from_internal_networks(engine)
     options = network["driver_opts"] | ({} if is_internal else {MASQUERADE: "false"})
-    pools = [IPAMPool(*map(pool.get, ("subnet", "ip_range", "gateway", "aux_addresses"))) for pool in _list_pools(network)]
+    pools = [IPAMPool(*map(pool.get, ("subnet", "ip_range", "gateway", "aux_addresses"))) for pool in list_pools(network)]
     engine.api.create_network(
         network["name"],
         driver=network["driver"],
