@@ -58,12 +58,14 @@ def show(
 @app.command(cls=Command)
 def serve(
     store: Store = defaults.STORE,
-    host: Annotated[str, value("ADDRESS", "Address to listen on; any other than loopback lets others read the store.")] = "127.0.0.1",
+    host: Annotated[
+        str, value("ADDRESS", "Address to listen on; beyond loopback, the token and the runs travel unencrypted.")
+    ] = "127.0.0.1",
     port: Annotated[int, value("N", "Port to listen on; 0 picks a free one.")] = 8321,
 ) -> int:
     """Browse and compare stored runs in a web interface.
 
-    Search and sort runs, compare two, or follow one that is in progress.
+    Search and sort runs, compare two, or follow one that is in progress. Only the printed address, with its new token, works.
 
     Examples:
         splitbrain serve

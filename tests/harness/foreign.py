@@ -69,12 +69,12 @@ def run_cli_process(cwd, *words, **env):
 def get(store, url):
     """Request a URL from the `serve` application, without a socket, and return the body."""
     path, _, query = url.partition("?")
-    scope = {"type": "http", "asgi": {"spec_version": "2.4"}, "method": "GET", "path": path, "query_string": query.encode()}
+    scope = {"type": "http", "asgi": {"spec_version": "2.4"}, "method": "GET", "path": f"/token{path}", "query_string": query.encode()}
     sent = []
 
     async def send(message):
         sent.append(message)
 
-    asyncio.run(create_app(store, ["localhost"])({**scope, "headers": [(b"host", b"localhost")]}, asyncio.Event().wait, send))
+    asyncio.run(create_app(store, ["localhost"], "token")({**scope, "headers": [(b"host", b"localhost")]}, asyncio.Event().wait, send))
     assert sent[0]["status"] == 200
     return b"".join(message.get("body", b"") for message in sent)

@@ -219,7 +219,8 @@ def test_a_run_by_url_is_stored_shown_and_served(mac, tmp_path):
     assert "VALID" in mac.splitbrain("show", folder).stdout
     with mac.start(mac.python, "-P", "-m", "splitbrain", "serve", "--store", store, "--port", 0) as server:
         try:
-            assert folder.name in fetch(mac, int(server.stdout.readline().split(":")[2].partition("/")[0]), "/")
+            port, _, path = server.stdout.readline().split()[0].split(":")[2].partition("/")
+            assert folder.name in fetch(mac, int(port), f"/{path}")
         finally:
             server.kill()
 

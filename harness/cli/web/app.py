@@ -2,6 +2,7 @@
 
 It lets users search, sort and compare stored runs, and watch a run in progress. Jinja escapes all text. Only stored runs are served, by
 exact name. Requests with an unknown Host header are rejected, so that another website cannot read the store through the user's browser.
+All paths begin with a token (token_guard.py), so the links in a page must be relative.
 """
 
 from __future__ import annotations
@@ -24,10 +25,11 @@ from starlette.middleware import Middleware
 from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, JSONResponse, Response
-from starlette.routing import Route
+from starlette.routing import Mount, Route
 
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.cli.web.listing import Listing, format_csv, list_settings, read_live_state, read_stored_results
+from splitbrain.harness.cli.web.token_guard import TokenGuard
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.secrets.masking import mask_bytes
 from splitbrain.harness.core.settings.registry import ALLOW_CODE, UntrustedCodeError
@@ -41,17 +43,16 @@ from splitbrain.harness.store.results import Results
 
 # The op's own `error` field in a history line: it is the last field, or `node` follows it.
 _ERROR_FIELD = re.compile(rb'"error": ?"(?:[^"\\]|\\.)*"(?=, ?"node":|}\s*$)')
-HEADERS = {"X-Content-Type-Options": "nosniff", "X-Frame-Options": "SAMEORIGIN", "Referrer-Policy": "no-referrer"}
 
 
-def create_app(store: Path, hosts: Collection[str]) -> Starlette:
-    """Create the application for a store. `hosts` lists the accepted values of the Host header."""
+def create_app(store: Path, hosts: Collection[str], token: str) -> Starlette:
+    """Create the application for a store, below /TOKEN/. `hosts` lists the accepted values of the Host header."""
     listing = Listing(store)
     loaders = [jinja2.PackageLoader(f"splitbrain.harness.{package}", ".") for package in ("cli.web", "report.page")]  # one theme for both
     templates = jinja2.Environment(loader=jinja2.ChoiceLoader(loaders), autoescape=True)
 
     def render(name: str, **values: Any) -> HTMLResponse:
-        return HTMLResponse(templates.get_template(name).render(**values), headers=HEADERS)
+        return HTMLResponse(templates.get_template(name).render(**values))
 
     def find_run(request: Request) -> Path:
         folder = listing.folder(request.path_params["run"])
@@ -70,9 +71,7 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
             for each in (folder, *list_part_folders(folder)):
                 _reject_outside_links(each)
             temporary = await run_in_threadpool(ensure_report_page, folder)
-            return FileResponse(
-                temporary, headers=HEADERS, background=None if temporary.parent == folder else BackgroundTask(temporary.unlink)
-            )
+            return FileResponse(temporary, background=None if temporary.parent == folder else BackgroundTask(temporary.unlink))
         except SplitbrainError as error:
             if isinstance(error, UntrustedCodeError):  # opening a page must never authorize running a stored run's code
                 error.way_out = f"review that code, and if you trust it run: splitbrain show {shlex.quote(str(folder))} {ALLOW_CODE}"
@@ -84,7 +83,7 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
     async def serve_zip(request: Request) -> Response:
         folder = find_run(request)
         temporary = await run_in_threadpool(_write_zip, folder)
-        return FileResponse(temporary, filename=f"{folder.name}.zip", headers=HEADERS, background=BackgroundTask(temporary.unlink))
+        return FileResponse(temporary, filename=f"{folder.name}.zip", background=BackgroundTask(temporary.unlink))
 
     async def serve_comparison(request: Request) -> Response:
         sides: list[dict[str, Any]] = []
@@ -99,7 +98,7 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
         return render("compare.html.jinja", sides=sides)
 
     async def serve_csv(request: Request) -> Response:
-        return Response(format_csv(await run_in_threadpool(listing.rows)), media_type="text/csv", headers=HEADERS)
+        return Response(format_csv(await run_in_threadpool(listing.rows)), media_type="text/csv")
 
     routes = [
         Route("/", serve_index),
@@ -109,7 +108,8 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
         Route("/run/{run}/state", serve_state),
         Route("/run/{run}/zip", serve_zip),
     ]
-    return Starlette(routes=routes, middleware=[Middleware(TrustedHostMiddleware, allowed_hosts=list(hosts), www_redirect=False)])
+    guards = [Middleware(TokenGuard, token), Middleware(TrustedHostMiddleware, allowed_hosts=list(hosts), www_redirect=False)]
+    return Starlette(routes=[Mount(f"/{token}", routes=routes)], middleware=guards)
 
 
 def _reject_outside_links(folder: Path) -> None:

@@ -1,16 +1,18 @@
 """`splitbrain serve`: serves the store's web interface with uvicorn until Ctrl-C.
 
-This module opens the socket and chooses the accepted Host headers. It listens on loopback unless another address is given.
+This module opens the socket, and chooses the token and the accepted Host headers. It listens on loopback unless another address is given.
 """
 
 from __future__ import annotations
 
+import secrets
 import socket
 from pathlib import Path
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "[::1]")
+TOKEN_BYTES = 24  # as in Jupyter
 
 
 def serve_command(store: str, host: str, port: int) -> int:
@@ -38,7 +40,9 @@ def serve_command(store: str, host: str, port: int) -> int:
             f"cannot listen on {host}:{port}: {error.strerror}", "nothing was started", "check --host, or use --port 0 for any free port"
         ) from error
     url_host = f"[{host}]" if ":" in host else host
-    print(f"http://{url_host}:{listening.getsockname()[1]}/   (press Ctrl-C to stop)", flush=True)
+    token = secrets.token_hex(TOKEN_BYTES)  # only printed: any user could read it among the arguments of a browser that we started
+    print(f"http://{url_host}:{listening.getsockname()[1]}/{token}/   (press Ctrl-C to stop)", flush=True)
     hosts = [*LOOPBACK_HOSTS, url_host] if host not in ("0.0.0.0", "::") else ["*"]
-    uvicorn.Server(uvicorn.Config(create_app(folder, hosts), log_level="warning", lifespan="off")).run(sockets=[listening])
+    config = uvicorn.Config(create_app(folder, hosts, token), log_level="warning", access_log=False, lifespan="off", ws="none")
+    uvicorn.Server(config).run(sockets=[listening])
     return 0

@@ -1,5 +1,6 @@
-"""`splitbrain serve` serves only stored runs, only to local host names, and follows a run in progress."""
+"""`splitbrain serve` serves only stored runs, only to local host names with its token, and follows a run in progress."""
 
+import contextlib
 import csv
 import http.client
 import io
@@ -8,6 +9,7 @@ import re
 import subprocess
 import sys
 import zipfile
+from urllib.parse import urljoin, urlsplit
 
 import pytest
 
@@ -31,22 +33,71 @@ def store(tmp_path_factory):
     return store
 
 
-@pytest.fixture(scope="module")
-def get(store):
-    """A function that queries a server of this store: get(path, host=...) -> (status, body as bytes)."""
+@contextlib.contextmanager
+def serve(store):
+    """Start a server of this store, and yield the address that it prints."""
     command = [sys.executable, "-P", "-m", "splitbrain", "serve", "--port", "0", "--store", str(store)]
-    server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    port = int(server.stdout.readline().split("/")[2].partition(":")[2])
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            yield urlsplit(server.stdout.readline().split()[0])
+        finally:
+            server.kill()
+
+
+@pytest.fixture(scope="module")
+def address(store):
+    with serve(store) as printed:
+        yield printed
+
+
+def request(address, path, host="localhost", method="GET"):
+    connection = http.client.HTTPConnection("127.0.0.1", address.port, timeout=20)
+    connection.request(method, path, headers={"Host": host})
+    return connection.getresponse()
+
+
+@pytest.fixture(scope="module")
+def get(address):
+    """A function that queries the server below its token: get(path, host=...) -> (status, body as bytes)."""
 
     def ask(path, host="localhost"):
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
-        connection.request("GET", path, headers={"Host": host})
-        answer = connection.getresponse()
+        answer = request(address, address.path.rstrip("/") + path, host)
         return answer.status, answer.read()
 
-    yield ask
-    server.kill()
-    server.wait()
+    return ask
+
+
+ROUTES = ["", "runs.csv", f"compare?run={RUN}&run={OTHER}", f"run/{RUN}", f"run/{RUN}/state", f"run/{RUN}/zip", "no-such-page"]
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_a_request_without_the_token_learns_nothing(address, route):
+    token = address.path.strip("/")
+    refusal = request(address, "/").read()
+    assert token.encode() not in refusal and RUN.encode() not in refusal
+    for start in ("/", "//", f"/{token[:-1]}/", f"/{token}0/", f"/{'0' * len(token)}/", "/%C3%B6%FF/", f"/x/../{token}/"):
+        answer = request(address, start + route)
+        assert (answer.status, answer.read()) == (403, refusal)
+    assert request(address, f"/{route}", method="HEAD").status == 403
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_the_browser_is_not_led_to_pass_the_token_on(address, route):
+    answer = request(address, address.path + route)
+    assert answer.getheader("Referrer-Policy") == "no-referrer" and answer.getheader("Set-Cookie") is None
+
+
+@pytest.mark.parametrize("route", ["", f"compare?run={RUN}&run={OTHER}"])
+def test_links_and_forms_keep_the_token(address, route):
+    page = request(address, address.path + route).read().decode()
+    links = [link for link in re.findall('(?:href|action)="([^"]*)"', page) if not link.startswith("data:")]
+    assert len(links) >= 3 and address.path not in page
+    assert {request(address, urljoin(address.path + route, link)).status for link in links} == {200}
+
+
+def test_each_start_has_another_token(store, address):
+    with serve(store) as other:
+        assert len(other.path) > 32 and request(other, address.path).status == 403
 
 
 @pytest.mark.costly
