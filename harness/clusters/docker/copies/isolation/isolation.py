@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.docker.copies.isolation.networks import (
 )
 from splitbrain.harness.clusters.docker.copies.isolation.original import OriginalSurvey
 from splitbrain.harness.clusters.docker.copies.isolation.outside_hosts import describe_outside_hosts
-from splitbrain.harness.clusters.docker.copies.isolation.service_keys import DROPPED, UNKNOWN, find_refused_settings
+from splitbrain.harness.clusters.docker.copies.isolation.service_keys import DROPPED, DROPPED_FROM_HOOKS, UNKNOWN, find_refused_settings
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint, Obstacle
 from splitbrain.harness.clusters.docker.copies.project.leaving_out import ALL_SERVICES, Omissions
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import SECTIONS
@@ -57,6 +57,8 @@ def isolate_model(
     """
     model = json.loads(json.dumps(model))  # YAML's anchors may have made several services share one object
     project, separator, notes = model.pop("name"), model.pop(SEPARATOR, "-"), model.pop(NOTES, [])
+    if jobs := model.pop("jobs", None):  # no service can depend on one
+        notes.append(f"the project's jobs do not run in the copy: {', '.join(jobs)}")
     _check_sections(model)
     remove_locks(model)
     projects = tuple(dict.fromkeys([project, *(each.project for each in original.namesakes)]))
@@ -212,6 +214,9 @@ def _isolate_volumes(blueprint: Blueprint) -> None:
 def _isolate_service(blueprint: Blueprint, service: Model) -> None:
     for key in DROPPED:
         service.pop(key, None)
+    for hook in service.get("pre_start", ()):
+        for key in DROPPED_FROM_HOOKS:
+            hook.pop(key, None)
     # A container cannot read its labels. They are there for programs outside, such as the original's proxy or backup job.
     service["labels"] = OPT_OUT_LABELS | blueprint.make_labels("node")
     if service.get("stop_grace_period") is None:  # Docker Desktop would allow 1 s, and an Engine may have a default of its own

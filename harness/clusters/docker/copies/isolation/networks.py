@@ -132,10 +132,12 @@ def _make_network(blueprint: Blueprint, key: str, original: Model, index: int) -
     elif not is_own_bridge(original):
         driver = original.get("driver", "bridge")
         blueprint.notes.append(f"the {driver} network {key} is a private bridge in the copy, with other addresses")
-    elif pools := original.get("ipam", {}).get("config"):
-        network["ipam"] = {"config": pools}
-    elif key != DEFAULT_BRIDGE and original.get("enable_ipv4") is not False:  # Docker's SDK cannot create a network without IPv4
-        network["labels"][UNPINNED_LABEL] = "1"
+    else:
+        if pools := list_pools(original):
+            network["ipam"] = {"config": pools}
+        can_be_recreated = original.get("enable_ipv4") is not False  # Docker's SDK cannot create a network without IPv4
+        if key != DEFAULT_BRIDGE and can_be_recreated and not list_fixed_pools(original):
+            network["labels"][UNPINNED_LABEL] = "1"
     return network
 
 
@@ -151,12 +153,24 @@ def list_pools(network: Model) -> list[Model]:
     return list(network.get("ipam", {}).get("config") or ())
 
 
+def list_fixed_pools(network: Model) -> list[Model]:
+    """Return those that prescribe a subnet. From Engine 29, one such as 0.0.0.0/24 or ::/64 only asks for a size."""
+    return [pool for pool in list_pools(network) if "subnet" in pool and not _is_unspecified(pool["subnet"])]
+
+
+def _is_unspecified(subnet: str) -> bool:
+    try:
+        return ipaddress.ip_interface(subnet).ip.is_unspecified
+    except ValueError:  # the Engine will reject it in its own words
+        return False
+
+
 def list_fixed_subnets(model: Model) -> list[str]:
     """Return the subnets that the file of an original or a copy prescribes for the copy."""
     used = {key for service in model["services"].values() for key in service.get("networks", ())}
     networks = model.get("networks", {}) | model.get(CREATED_NETWORKS, {})
     bridges = [network for key, network in networks.items() if key in used and is_own_bridge(network)]
-    return [pool["subnet"] for network in bridges for pool in list_pools(network) if "subnet" in pool]
+    return [pool["subnet"] for network in bridges for pool in list_fixed_pools(network)]
 
 
 def has_fixed_subnet(model: Model) -> bool:

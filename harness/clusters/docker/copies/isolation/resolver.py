@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.docker.copies.isolation.networks import (
     CREATED_NETWORKS,
     NO_RESOLVER,
     count_replicas,
+    list_fixed_pools,
     list_pools,
 )
 from splitbrain.harness.clusters.docker.copies.isolation.original import NETWORK_KEY
@@ -102,7 +103,7 @@ def _choose_addresses(key: str, forms: Sequence[Blueprint]) -> dict[str, str] | 
     will_be_replaced = any(_drop_bridge_name(other) != _drop_bridge_name(network) for other in later)
     if will_be_replaced or network.get("enable_ipv4") is False:  # Docker's SDK cannot create a network without IPv4
         return None
-    pools = [pool for pool in list_pools(network) if "subnet" in pool]
+    pools = list_fixed_pools(network)
     members = [service for form in forms for service in form.model["services"].values() if key in service.get("networks", ())]
     return choose_spare_addresses(pools, members) if pools else {}
 

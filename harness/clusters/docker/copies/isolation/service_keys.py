@@ -14,7 +14,7 @@ KEPT = frozenset({
     "environment", "expose", "extra_hosts", "group_add", "healthcheck", "hostname", "init", "links", "mac_address", "mem_limit",
     "mem_reservation", "mem_swappiness", "memswap_limit", "oom_kill_disable", "oom_score_adj", "pids_limit", "platform", "read_only",
     "restart", "scale", "shm_size", "stdin_open", "stop_grace_period", "stop_signal", "storage_opt", "sysctls", "tmpfs", "tty", "ulimits",
-    "user", "working_dir",
+    "umask", "user", "working_dir",
 })  # fmt: skip
 # Other modules make these private.
 REWRITTEN = frozenset({
@@ -61,6 +61,10 @@ DEPLOY_KEYS = (
     "update_config",
 )
 HOOK_KEYS = ("command", "environment", "user", "working_dir")
+# A `pre_start` hook has a container of its own. It loses its own values of these keys, and so inherits the service's private ones.
+DROPPED_FROM_HOOKS = DROPPED | {"dns", "labels", "logging", "pull_policy", "pull_refresh_after"}
+# These are made private, or followed to another service, only where a service has them.
+ONLY_OF_SERVICES = frozenset({"configs", "ipc", "network_mode", "networks", "pid", "secrets", "volumes", "volumes_from"})
 UNKNOWN = "is not known to stay within the copy"
 
 
@@ -93,8 +97,8 @@ def _find_refused_values(key: str, value: Any) -> list[tuple[str, str]]:
             settings = [] if value in ("runc", "crun") else [f"runtime: {value}"]
         case "post_start" | "pre_stop":
             settings = [f"{key}.{name}" for hook in value for name in hook if hook[name] and name not in HOOK_KEYS]
-        case "pre_start":  # its containers have the service's volumes and networks
-            settings = [f"{key}.{name}" for hook in value for name in hook if hook[name] and name not in (*HOOK_KEYS, "image")]
+        case "pre_start":
+            return [(f"{key}.{setting}", reason) for hook in value for setting, reason in _find_refused_hook_settings(hook)]
         case "isolation":  # Linux has no other
             settings = [] if value in ("", "default") else [f"isolation: {value}"]
         case "deploy":
@@ -102,6 +106,13 @@ def _find_refused_values(key: str, value: Any) -> list[tuple[str, str]]:
         case _:
             settings = [key]
     return [(setting, UNKNOWN) for setting in settings]
+
+
+def _find_refused_hook_settings(hook: Model) -> Iterator[tuple[str, str]]:
+    """Judge what a `pre_start` hook does not inherit from its service."""
+    own = {key: value for key, value in hook.items() if value and key != "per_replica"}
+    yield from ((key, "is made private only on a service, from which its hooks inherit") for key in own if key in ONLY_OF_SERVICES)
+    yield from find_refused_settings({key: value for key, value in own.items() if key not in ONLY_OF_SERVICES})
 
 
 def _list_refused_deploy_keys(deploy: Model) -> list[str]:

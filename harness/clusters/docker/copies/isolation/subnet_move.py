@@ -12,7 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.compose.model import Model
-from splitbrain.harness.clusters.docker.copies.isolation.networks import BRIDGE_NAME, list_pools
+from splitbrain.harness.clusters.docker.copies.isolation.networks import BRIDGE_NAME, list_fixed_pools
 from splitbrain.harness.clusters.docker.copies.isolation.resolver import create_network
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.engine.engine import Engine
@@ -24,7 +24,7 @@ MAX_ATTEMPTS = 8  # another copy may take a subnet between its choice and its us
 def move_fixed_subnets(engine: Engine, blueprint: Blueprint) -> None:
     """Create the networks that have a fixed subnet elsewhere, and adapt the model. Docker's exceptions propagate."""
     for key, network in list(blueprint.model["networks"].items()):
-        if any("subnet" in pool for pool in list_pools(network)):
+        if list_fixed_pools(network):
             _move_network(engine, blueprint, key)
             blueprint.moved_networks.add(key)
 
@@ -56,7 +56,7 @@ def _find_free_subnet(engine: Engine, blueprint: Blueprint, key: str) -> IPv4Net
 def renumber(model: Model, key: str, free: IPv4Network) -> Model:
     """Return the model with a network's subnet at the start of `free`. Raise SetupError if an address lies beyond that."""
     model = deepcopy(model)
-    (pool,) = (pool for pool in list_pools(model["networks"][key]) if "subnet" in pool)
+    (pool,) = list_fixed_pools(model["networks"][key])
     former = IPv4Network(pool["subnet"], strict=False)
     subnet = IPv4Network((free.network_address, max(free.prefixlen, former.prefixlen)))
 

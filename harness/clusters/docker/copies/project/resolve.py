@@ -16,6 +16,7 @@ from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
 from splitbrain.harness.clusters.docker.copies.project.discovery import read_variables
+from splitbrain.harness.clusters.docker.copies.project.inherited_hooks import drop_inherited_settings
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.project.passwords import register_file_secrets
 from splitbrain.harness.core.errors import UsageError
@@ -44,6 +45,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
         _check_characters(model)
         if not set(source.profiles) <= _list_profiles(model):
             _check_profiles(source, _run_config(compose, source, ["--profiles"]).stdout.split())
+        drop_inherited_settings(model)
         _inline_variables(compose, source, model)
         _drop_empty_configs(model)
     if not model.get("services"):

@@ -102,6 +102,7 @@ class ServiceHooks:
         service, mode = self._services[container["Config"]["Labels"][SERVICE]], container["HostConfig"]["NetworkMode"]
         config = {
             "Image": hook.get("image") or container["Image"],
+            "Entrypoint": _read_command(hook, "entrypoint") if "entrypoint" in hook else None,
             "Cmd": _read_command(hook),
             "User": unescape_dollars(hook.get("user", "")),
             "WorkingDir": unescape_dollars(hook.get("working_dir", "")),
@@ -122,8 +123,8 @@ class ServiceHooks:
             remove_container(self._engine, created)
 
 
-def _read_command(hook: Model) -> list[str]:
-    return [unescape_dollars(word) for word in hook.get("command") or ()]
+def _read_command(hook: Model, key: str = "command") -> list[str]:
+    return [unescape_dollars(word) for word in hook.get(key) or ()]
 
 
 def _read_variables(settings: Model) -> list[str]:

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.clusters.docker.compose.program import Compose
-from splitbrain.harness.clusters.docker.copies.isolation.networks import NO_RESOLVER, has_fixed_subnet
+from splitbrain.harness.clusters.docker.copies.isolation.networks import NO_RESOLVER, UNPINNED_LABEL, has_fixed_subnet
 from splitbrain.harness.clusters.docker.copies.isolation.resolver import MASQUERADE, choose_spare_addresses, start_resolver, use_resolver
 from splitbrain.harness.clusters.docker.copies.isolation.resolver_program import answer_query
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
@@ -62,6 +62,19 @@ def test_each_service_asks_the_resolver_on_an_internal_network_of_its_own():
     assert [call.kwargs["internal"] for call in api.create_network.call_args_list] == [True, True]
     assert has_fixed_subnet(blueprint.model)
     assert not blueprint.notes
+
+
+@pytest.mark.parametrize(
+    ("subnets", "wished"),
+    [(["0.0.0.0/24"], {}), (["0.0.0.0/24", "::/56"], {}), (["192.0.2.0/24", "::/56"], {"ipv4_address": "192.0.2.243"})],
+)
+def test_a_subnet_that_only_gives_a_size_is_left_to_the_engine(subnets, wished):
+    blueprint = isolate({"db": {}}, networks={"default": {"ipam": {"config": [{"subnet": subnet} for subnet in subnets]}}})
+    api = serve(blueprint, version="29.0.0")
+    created = api.create_network.call_args.kwargs
+    assert api.create_endpoint_config.call_args.kwargs == wished
+    assert [pool["Subnet"] for pool in created["ipam"]["Config"]] == subnets
+    assert (has_fixed_subnet(blueprint.model), UNPINNED_LABEL in created["labels"]) == (bool(wished), not wished)
 
 
 @pytest.mark.parametrize(("version", "is_internal"), [("20.10.24+dfsg1", False), ("26.1.0", False), ("26.1.5+dfsg1", True), ("dev", True)])

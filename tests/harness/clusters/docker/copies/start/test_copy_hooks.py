@@ -41,3 +41,22 @@ def test_a_failed_hook_is_reported_and_ends_its_list(tmp_path):
     warnings = []
     imitate(tmp_path, {"Running": True}, "no", warnings.append).finish_start("db")
     assert len(warnings) == 1 and "3" in warnings[0]
+
+
+@pytest.mark.parametrize(("settings", "entrypoint"), [({}, None), ({"entrypoint": ["sh", "-c"]}, ["sh", "-c"])])
+def test_a_hook_with_a_container_of_its_own_has_its_entry_point(settings, entrypoint, tmp_path):
+    engine = MagicMock()
+    engine.translate_errors.return_value.__exit__.return_value = False
+    engine.api.containers.return_value = []
+    engine.api.inspect_container.return_value = {
+        "Id": "1",
+        "Image": "redis",
+        "State": {"Status": "created", "Running": False, "ExitCode": 0},
+        "Config": {"Labels": {SERVICE: "db"}},
+        "HostConfig": {"NetworkMode": "none", "Dns": [], "LogConfig": {}},
+        "NetworkSettings": {"Networks": {}},
+    }
+    file = write_compose(tmp_path, {"db": {"labels": {}, "pre_start": [{"command": ["migrate"], **settings}]}})
+    ServiceHooks(engine, Copy("abc", "sb-abc", str(file)), pytest.fail).prepare_start(["db"])
+    config, _ = engine.api.create_container_from_config.call_args.args
+    assert (config["Entrypoint"], config["Cmd"]) == (entrypoint, ["migrate"])
