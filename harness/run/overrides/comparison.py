@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
 from splitbrain.harness.clusters.docker.compose.model import Model
@@ -59,7 +59,17 @@ def _compare_edited(old: Model, new: Model, service: Service) -> None:
     _compare_configs(expected.pop("configs", []), actual.pop("configs", []), service)
     _compare_variables(expected.pop("environment", {}), actual.pop("environment", {}), service)
     _merge_into(expected, {key: value for key, value in service.changed.items() if key not in (*COMMAND_KEYS, "environment")})
+    if "restart_policy" in service.changed.get("deploy", {}) and actual.get("restart") == "always":
+        expected["restart"] = "always"  # from 5.7.2, Compose derives it from that policy
+    _drop_inherited([expected, actual], {key for key in old.keys() | new.keys() if old.get(key) != new.get(key)})
     _compare_keys(_drop_empty(expected), _drop_empty(actual), service.name)
+
+
+def _drop_inherited(services: Sequence[Model], changed: Set[str]) -> None:
+    """From 5.6.0, Compose repeats a service's settings in its `pre_start` hooks. Those that change are judged once, in the service."""
+    for keys in services:
+        if hooks := keys.get("pre_start"):
+            keys["pre_start"] = [{key: value for key, value in hook.items() if key not in changed} for hook in hooks]
 
 
 def _compare_keys(expected: Mapping[str, Any], actual: Mapping[str, Any], name: str) -> None:

@@ -14,6 +14,10 @@ COMMAND = ["redis-server", "--dir", "/data"]
 FIXED = {"command": [*COMMAND, "--appendfsync", "always"]}
 NEW_VOLUME = {"volumes": [{"type": "volume", "source": "db-data-fix", "target": "/data"}]}
 VOLUME_CHANGE = Change("volume", ("/data",))
+ANY_EXIT = Change("restart", ("db=any",))
+ON_FAILURE = {"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": 3}}}
+ALWAYS = {"deploy": {"restart_policy": {"condition": "any", "max_attempts": 0}}}
+HOOK = {"image": "redis", "user": "0"}
 
 
 @pytest.mark.parametrize(
@@ -26,6 +30,15 @@ VOLUME_CHANGE = Change("volume", ("/data",))
         (SYNC, NEW_VOLUME, FIXED | {"volumes": []}, False),
         (VOLUME_CHANGE, {"volumes": [{"type": "volume", "target": "/data"}]}, NEW_VOLUME, True),
         (VOLUME_CHANGE, {"volumes": [{"type": "volume", "source": "old", "target": "/data"}]}, NEW_VOLUME, False),
+        (ANY_EXIT, ON_FAILURE, ALWAYS, True),
+        # Compose 5.7.2 derives `restart`: `mergeRestart` in loader/restart.go of compose-go.
+        (ANY_EXIT, ON_FAILURE | {"restart": "on-failure:3"}, ALWAYS | {"restart": "always"}, True),
+        (ANY_EXIT, {"deploy": {"restart_policy": {"condition": "any", "max_attempts": 3}}}, ALWAYS | {"restart": "always"}, True),
+        (ANY_EXIT, ON_FAILURE | {"restart": "on-failure:3"}, ALWAYS | {"restart": "no"}, False),
+        (SYNC, {}, FIXED | {"restart": "always"}, False),
+        # Compose 5.6.0 completes each hook from its service: `resolvePreStartHooks` in loader/normalize.go.
+        (SYNC, {"pre_start": [HOOK | {"command": COMMAND}]}, FIXED | {"pre_start": [HOOK | FIXED]}, True),
+        (SYNC, {"pre_start": [HOOK]}, FIXED | {"pre_start": [HOOK | {"user": "1"}]}, False),
     ],
 )
 def test_a_fix_is_offered_only_if_the_project_differs_as_intended(tmp_path, monkeypatch, change, before, after, is_offered):
