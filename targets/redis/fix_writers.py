@@ -23,21 +23,33 @@ ROLES_CONFIRMED = "ROLES_OUTLAST_A_RESTART"
 
 # With appendonly, Redis reads only that file, which may begin with a snapshot. The snapshot is the later one if the server has run without
 # the override. It counts from when it was begun, since writes go on meanwhile. A mere restart of the container compares no clocks.
+# The entry script of Redis 8's image repairs the owners of the data only if the folder has nothing but snapshots and `appendonlydir`. So
+# from Redis 7, all goes in there, and the manifest, which makes it count, comes last. That folder gets the data folder's owner and mode.
 ADOPT_SNAPSHOT = r"""# Makes the snapshot the append-only file, if there is none yet or only an older one.
 [ ! -e /tmp/.snapshot-was-checked ] || exit 0
 snapshot={snapshot} log={log} logs={logs}
-if cd {folder} 2>/dev/null && [ -s "$snapshot" ]; then
-  if [ -e "$log" ] || [ -e "$logs" ]; then
-    written=$(stat -c %Y "$log" "$logs"/* 2>/dev/null | sort -n | tail -n 1)
-    begun=$({product}-check-rdb "$snapshot" | sed -n "s/.*FIELD ctime = '\([0-9]*\)'/\1/p")
-    if [ -n "$written" ] && [ "${{begun:-0}}" -gt "$written" ] && [ "$(stat -c %Y "$snapshot")" -gt "$written" ]; then
-      rm -rf older-aof; mkdir older-aof; chown "$(stat -c %u:%g "$snapshot")" older-aof 2>/dev/null || true
-      [ ! -e "$logs/$log.manifest" ] || mv "$logs" older-aof
-      [ ! -e "$log" ] || mv "$log" older-aof
-    fi
-  fi
-  if [ ! -e "$log" ] && [ ! -e "$logs" ] && ! ln "$snapshot" "$log" 2>/dev/null; then
-    cp -p "$snapshot" "$log.tmp"; sync; mv "$log.tmp" "$log"
+manifest=$logs/$log.manifest older=$logs/older-aof
+is_latest() {{
+  [ -e "$log" ] || [ -e "$manifest" ] || return 0
+  written=$(stat -c %Y "$log" "$logs"/*.* 2>/dev/null | sort -n | tail -n 1)
+  begun=$({product}-check-rdb "$snapshot" | sed -n "s/.*FIELD ctime = '\([0-9]*\)'/\1/p")
+  [ -n "$written" ] && [ "${{begun:-0}}" -gt "$written" ] && [ "$(stat -c %Y "$snapshot")" -gt "$written" ]
+}}
+make_folder() {{
+  [ ! -d "$1" ] || return 0
+  mkdir -p -m "$(stat -c %a .)" "$1"; chmod u+rwx,a-t "$1" 2>/dev/null && chown "$(stat -c %u:%g .)" "$1" 2>/dev/null || true
+}}
+link_snapshot() {{ ln "$snapshot" "$1" 2>/dev/null || {{ cp -p "$snapshot" "$1.tmp"; sync; mv "$1.tmp" "$1"; }}; }}
+if cd {folder} 2>/dev/null && [ -s "$snapshot" ] && is_latest; then
+  rm -f "$older/$log" "$older/$log".*
+  for file in "$log" "$manifest" "$logs/$log" "$logs/$log".*; do
+    if [ -e "$file" ]; then make_folder "$logs"; make_folder "$older"; mv "$file" "$older"; fi
+  done
+  if {product}-server --version 2>/dev/null | grep -Eq " v=([7-9]|[1-9][0-9])"; then
+    make_folder "$logs"; link_snapshot "$logs/$log.1.base.rdb"
+    (umask 022; echo "file \"$log.1.base.rdb\" seq 1 type b" > "$manifest.tmp"); sync; mv "$manifest.tmp" "$manifest"
+  else
+    link_snapshot "$log"
   fi
 fi
 touch /tmp/.snapshot-was-checked 2>/dev/null || true

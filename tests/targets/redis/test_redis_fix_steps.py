@@ -21,6 +21,7 @@ CLIENT = """shift 2; given=; while [ "${1#--}" != "$1" ]; do case $1 in --cert|-
 [ "$given" = "${CREDENTIALS:-}" ] && cat "$*" 2>/dev/null"""
 COMPLETE = "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_last_bgrewrite_status:ok\r"
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
+BASE = "appendonlydir/appendonly.aof.1.base.rdb"
 
 
 @pytest.fixture(autouse=True)
@@ -135,6 +136,7 @@ def start(monkeypatch):
     write_compose(Path(), {"db": {}})
     write(make_part(NO_APPEND_ONLY_FILE.change))
     install(monkeypatch, "redis-check-rdb", "echo \"[offset 52] AUX FIELD ctime = '200'\"")
+    install(monkeypatch, "redis-server", "echo Redis server v=8.2.1 sha=00000000:0")
     write_file("dump.rdb", "snapshot", 300)
     return lambda: run_preludes(read_changed(), Path.cwd())
 
@@ -145,17 +147,38 @@ def write_file(path, text, time):
     os.utime(path, (time, time))
 
 
-def test_the_override_itself_makes_the_snapshot_the_first_append_only_file(start):
+@pytest.mark.parametrize(
+    ("version", "file"), [("v=6.2.14", "appendonly.aof"), ("v=7.0.15", BASE), ("v=10.0.1", BASE), ("", "appendonly.aof")]
+)
+def test_the_override_itself_makes_the_snapshot_the_first_append_only_file(start, monkeypatch, version, file):
+    install(monkeypatch, "redis-server", f"echo Redis server {version}")
     assert start() == 0
-    assert Path("appendonly.aof").read_text() == Path("dump.rdb").read_text() == "snapshot"
+    assert Path(file).read_text() == Path("dump.rdb").read_text() == "snapshot"
+
+
+@pytest.mark.parametrize("older", [[], [MANIFEST], ["appendonly.aof"]])
+def test_the_data_folder_gets_nothing_for_which_the_image_of_redis_8_would_not_repair_its_owners(start, older):
+    expected = {*os.listdir(), "appendonlydir", ".snapshot-was-checked"}  # the test's /tmp is the same folder
+    for file in older:
+        write_file(file, "older", 100)
+    assert start() == 0
+    assert set(os.listdir()) == expected
+
+
+def test_a_start_that_ended_before_the_manifest_is_repeated(start):
+    write_file(BASE, "half", 400)
+    write_file("appendonlydir/appendonly.aof.1.incr.aof", "Redis would replay this", 100)
+    assert start() == 0
+    assert Path(BASE).read_text() == "snapshot"
+    assert set(map(str, Path("appendonlydir").glob("*.*"))) == {BASE, MANIFEST}
 
 
 @pytest.mark.parametrize("file", [MANIFEST, "appendonly.aof"])
 def test_what_was_written_without_the_override_counts_when_it_returns(start, file):
     write_file(file, "older", 100)
     assert start() == 0
-    assert Path("appendonly.aof").read_text() == "snapshot" and not Path("appendonlydir").exists()
-    assert Path("older-aof", file).read_text() == "older"
+    assert Path(BASE).read_text() == "snapshot" and Path(BASE).name in Path(MANIFEST).read_text()
+    assert Path("appendonlydir/older-aof", Path(file).name).read_text() == "older"
 
 
 @pytest.mark.promise(name="plain-up")
@@ -167,7 +190,7 @@ def test_the_servers_own_names_for_its_files_count(start):
     service = read_changed("named")
     service["environment"] = {name: text.replace(str(Path.cwd()), ".") for name, text in service["environment"].items()}
     assert run_preludes(service, Path.cwd()) == 0
-    assert Path("carts.aof").read_text() == "later" and not Path("logs").exists()
+    assert Path("logs/carts.aof.1.base.rdb").read_text() == "later" and Path("logs/older-aof/carts.aof.manifest").read_text() == "older"
 
 
 def test_no_override_is_written_if_the_name_of_the_snapshot_was_masked(start):
@@ -177,11 +200,18 @@ def test_no_override_is_written_if_the_name_of_the_snapshot_was_masked(start):
 
 
 @pytest.mark.costly_after(1)
-@pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonlydir/own.manifest", 100)])
+@pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonly.aof", 400)])
 def test_a_snapshot_never_replaces_a_file_that_may_have_later_writes(start, file, time):
     write_file(file, "later", time)
     assert start() == 0
-    assert Path(file).read_text() == "later" and not Path("appendonly.aof").exists()
+    assert Path(file).read_text() == "later" and not Path(BASE).exists()
+
+
+def test_the_files_of_another_server_in_the_same_folder_stay(start):
+    write_file("appendonlydir/own.manifest", "another's", 100)
+    write_file(MANIFEST, "older", 100)
+    assert start() == 0
+    assert Path("appendonlydir/own.manifest").read_text() == "another's" and Path(BASE).read_text() == "snapshot"
 
 
 def test_a_restart_of_the_same_container_trusts_no_clock(start):
@@ -189,4 +219,4 @@ def test_a_restart_of_the_same_container_trusts_no_clock(start):
     start()
     write_file(MANIFEST, "after the clock was set back", 100)
     assert start() == 0
-    assert Path(MANIFEST).exists()
+    assert Path(MANIFEST).read_text() == "after the clock was set back"
