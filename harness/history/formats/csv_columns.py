@@ -6,8 +6,9 @@ a number in its own notation: if 1.1 was sent and 1.10 only returned, they are o
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from typing import Any
 
 from splitbrain.harness.history.formats.csv_lists import CERTAIN_NULLS, KEYWORD, STRING, parse_element, parse_spellings
@@ -17,6 +18,7 @@ from splitbrain.harness.history.values import to_hashable
 
 SPREADSHEET_DIGITS = 15  # a spreadsheet replaces all further digits by zeros
 _WRITING_FS = frozenset({"write", "put", "add", "insert", "enqueue", "push"})  # for a history that writes nothing but nulls
+_WHOLE_FLOAT = re.compile(r"(?<![\w.])(-?[0-9]+)\.0*(?![\w.])")
 _SPELLING_HINT = "write each value in one way; to keep two texts apart, put each in single quotes"
 
 
@@ -50,6 +52,7 @@ def find_text_cells(values: Mapping[str, Any], arguments: Mapping[tuple[str, str
     _reject_several_nulls(values, [(f, cell) for f, cell in arguments if cell not in found])
     _reject_keywords_beside_strings(values)
     _reject_rounded_ids(scalars, arguments)
+    _reject_whole_floats_beside_integers([cell for _, cell in arguments if isinstance(values.get(cell), list | dict)])
     return found - texts
 
 
@@ -65,8 +68,8 @@ def _compare_spellings(scalars: Mapping[str, Any], sent: Collection[str], *, has
         cells, value = [first, *others], scalars[first]
         sent_count = sum(cell in sent for cell in cells)
         is_number = not has_text and not isinstance(value, str)
-        # Data frames write 7 as 7.0, and spreadsheets true as TRUE.
-        is_whole = is_number and isinstance(value, int) and not any(map(is_formatted, cells))
+        # Data frames write 7 as 7.0, and spreadsheets true as TRUE. They do so in all requests alike.
+        is_whole = is_number and isinstance(value, int) and not any(map(is_formatted, cells)) and sent_count < 2
         if is_whole or (is_number and sent_count == 1) or all(map(STRING.fullmatch, cells)):
             continue
         if 0 < sent_count < len(cells) or (is_number and isinstance(value, int)):
@@ -105,6 +108,24 @@ def _reject_keywords_beside_strings(values: Mapping[str, Any]) -> None:
         for word in sorted(filter(list_keywords, list_words(cell))):
             if word[0] == ":" and word[1:] in strings:
                 raise AmbiguousCellError(cell, _describe_pair(strings[word[1:]], word))
+
+
+def _reject_whole_floats_beside_integers(sent: Collection[str]) -> None:
+    """Raise AmbiguousCellError if the lists that were sent have both 7 and 7.0 in one place. A key 7 beside a value 7.0 is in another."""
+    if not any(map(_WHOLE_FLOAT.search, sent)):
+        return
+    first_spellings: dict[tuple[int | str, str], str] = {}
+    for cell in sent:
+        for place, word in _list_places(parse_spellings(cell)):
+            digits = whole[1] if (whole := _WHOLE_FLOAT.fullmatch(word)) else word
+            if (first := first_spellings.setdefault((place, digits), word)) != word:
+                raise AmbiguousCellError(cell, _describe_pair(first, word))
+
+
+def _list_places(collection: list[Any] | dict[str, Any]) -> Iterator[tuple[int | str, str]]:
+    """Yield each scalar with its position or key in the innermost list or map."""
+    for place, item in collection.items() if isinstance(collection, dict) else enumerate(collection):
+        yield from _list_places(item) if isinstance(item, list | dict) else [(place, item)]
 
 
 def is_long(value: Any) -> bool:

@@ -44,7 +44,8 @@ def test_cells_stay_text(tmp_path, cells):
         (['{"a" "b"}', '("a")', "(1)", "(1,)", "[(1) (2)]"], [{"a": "b"}, ["a"], [1], [1], [[1], [2]]]),
         (["9ab0", "1234", '["9ab0", "1234"]'], ["9ab0", "1234", ["9ab0", "1234"]]),
         (["a", "1", "nil", '["a", 1]'], ["a", 1, None, ["a", 1]]),
-        (["7", "7.0", "1e-05", "9007199254740993.000", "NaN"], [7, 7, 1e-05, 9007199254740993, None]),
+        (["[7, 7.0]", "[8, 8.0]"], [[7, 7], [8, 8]]),
+        (["6", "7.0", "1e-05", "9007199254740993.000", "NaN"], [6, 7, 1e-05, 9007199254740993, None]),
         (["true", "1", "{1, True}", "#{10 9}", "{10, 9}"], [True, 1, [True, 1], [9, 10], [9, 10]]),
         (["[#order 12, #refund 12]", "[007 7 1e3 0x10 1_0]"], [["#order 12", "#refund 12"], ["007", 7, "1e3", "0x10", "1_0"]]),
         (["[0.10000000000000000001, 9007199254740993.0]"], [["0.10000000000000000001", 9007199254740993]]),
@@ -78,6 +79,11 @@ def test_list_with_text_that_would_be_dropped_is_rejected(tmp_path, cell):
     [
         (["nil", "NULL"], "line 3: .* nil and NULL may be one value or two"),
         (["a", "a "], "'a' and 'a ' may be one value or two"),
+        (["1", "1.0"], "line 3: .* 1 and 1.0 may be one value or two"),
+        (["2.0", "2.00"], "2.0 and 2.00 may be one value or two"),
+        (["true", "TRUE"], "true and TRUE may be one value or two"),
+        (['[["w", "x", 1]]', '[["r", "x", null], ["w", "x", 1.0]]'], "line 3: .* 1 and 1.0 may be one value or two"),
+        (["{'value': -1.0}", "{'value': -1}"], "-1.0 and -1 may be one value or two"),
         (["1 000", "1000"], "1 000 and 1000 may be one value or two"),
         (["[:w 1 :a]", '[:w 1 "a"]'], '"a" and :a may be one value or two'),
         (["1.1", "1.10", "[1.1]"], "a list has it as a number"),
@@ -92,7 +98,8 @@ def test_cells_that_may_be_one_value_or_two_are_rejected(tmp_path, cells, cause)
 
 
 @pytest.mark.parametrize(
-    ("written", "returned"), [("1.1", "1.10"), ("0.5", ".5"), ("0.1", "0.10000000000000001"), ("1000", "1 000"), ("'a'", '"a"')]
+    ("written", "returned"),
+    [("7", "7.0"), ("true", "TRUE"), ("1.1", "1.10"), ("0.5", ".5"), ("0.1", "0.10000000000000001"), ("1000", "1 000"), ("'a'", '"a"')],
 )
 def test_a_store_may_return_a_value_in_its_own_notation(tmp_path, written, returned):
     rows = [[0, "invoke", "write", written], [0, "ok", "write", written], [0, "invoke", "read", ""], [0, "ok", "read", returned]]
