@@ -185,3 +185,21 @@ CALLS: Mapping[str, list[Call]] = {
         Call("dump", ["{name}"], Expectation("an object with one key", lambda answer, _: len(answer) == 1)),
     ],
 }
+
+# The calls that show the effect of a capability's first write. The last one gets the expected answer only if that has taken effect.
+READ_BACKS: Mapping[str, list[Call]] = {
+    **dict.fromkeys(("Register", "CasRegister", "ReplicatedRegister"), REGISTER_CALLS[-1:]),
+    **dict.fromkeys(("Set", "RemovableSet"), SET_CALLS[-1:]),
+    **{name: [Call("dequeue", ["{name}"], 5)] for name in ("Queue", "AckQueue")},
+    **{name: [LOG_CALLS[0], LOG_CALLS[3], LOG_CALLS[4]] for name in ("Log", "TransactionalLog")},
+    "Transactions": [Call("txn", [[["r", "{name}", None]]], [["r", "{name}", [5]]])],
+    "RegisterTransactions": CALLS["RegisterTransactions"][-1:],
+    "Bank": CALLS["Bank"][-1:],
+    "PredicateInserts": CALLS["PredicateInserts"][-1:],
+    "ElementSet": [Call("contains", ["{name}", 5], True)],
+    "Stack": [Call("pop", ["{name}"], 5)],
+    "PriorityQueue": [Call("take_largest", ["{name}"], 5)],
+    "Counter": [Call("value", ["{name}"], 2)],
+    "Increments": [Call("current", ["{name}"], 1)],
+    "Orders": CALLS["Orders"][-1:],
+}

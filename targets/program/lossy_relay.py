@@ -20,6 +20,8 @@ class LossyRelay(FaultRelay):
     def __init__(self, host: str, port: int) -> None:
         super().__init__()
         self.node, self.port, self.lost = (host, port), 0, False
+        self._exchanges_left = 0  # up to the one whose response is dropped
+        self._is_awaiting_response = False
 
     async def __aenter__(self) -> LossyRelay:
         _, self.port = await self.listen(self._accept, host="127.0.0.1", port=0)
@@ -28,15 +30,21 @@ class LossyRelay(FaultRelay):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def start_dropping(self) -> None:
-        """Drop all responses from now on, and refuse new connections."""
-        self.block([RESPONSES])
-        self.stop_listening()
+    def drop_response(self, exchange: int) -> None:
+        """Drop the response to a later request: 1 means the next, whether it comes on an open connection or a new one."""
+        self._exchanges_left, self._is_awaiting_response = exchange, False
 
     def note_forwarded(self, link: tuple[str, str], size: int) -> None:
-        """Break the connections soon after the first request whose response is dropped."""
-        if self.blocked and link == REQUESTS:
+        """Count the exchanges. After the chosen request, refuse new connections, and soon break the others."""
+        is_new_request = link == REQUESTS and not self._is_awaiting_response
+        self._is_awaiting_response = link == REQUESTS
+        if not is_new_request or not self._exchanges_left:
+            return
+        self._exchanges_left -= 1
+        if not self._exchanges_left:
             self.lost = True
+            self.block([RESPONSES])
+            self.stop_listening()
             asyncio.get_running_loop().call_later(BREAK_DELAY_S, self.drop_connections)
 
     async def _accept(self, client: Streams) -> None:

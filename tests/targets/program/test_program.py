@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,7 +17,8 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
 from splitbrain.harness.core.settings.registry import find, list_registered
 from splitbrain.nemeses.agent.processes.process import identify_process
-from splitbrain.targets.program.calls import CALLS
+from splitbrain.targets.program import contract
+from splitbrain.targets.program.calls import CALLS, READ_BACKS, WRITE_METHODS
 from splitbrain.targets.program.client import UNSUPPORTED_CAPABILITIES, build_client_class
 from splitbrain.targets.program.contract import check_capability
 from testkit.programs import require_program
@@ -189,7 +191,7 @@ def test_example_clients_pass_client_check(redis, tmp_path, file, needs, capsys)
 def test_client_check_reports_each_violation(redis, tmp_path, capsys):
     assert guarded(["client-check", "--yes", write_program(tmp_path), f"127.0.0.1:{redis}"]) == 1
     out = capsys.readouterr().out
-    assert "WRONG  `open` returns fail if nothing is listening: it answered ok" in out and "answered None, not [5]" in out
+    assert "WRONG  no request succeeds if nothing is listening: it answered ok" in out and "answered None, not [5]" in out
 
 
 FALSE_FAILURE_CLIENT = """#!{python}
@@ -202,6 +204,9 @@ for line in sys.stdin:
         if request["do"] == "Counter.add":
             redis.sendall(f"INCRBY {{request['name']}} {{request['amount']}}\\r\\n".encode())
             if not redis.recv(99): raise OSError("closed")
+        if request["do"] == "Counter.value":
+            redis.sendall(f"INCRBY {{request['name']}} 0\\r\\n".encode())
+            answer["ok"] = int(redis.recv(99)[1:])
     except OSError as error:
         answer = {{"id": request["id"], "fail": str(error)}}
     print(json.dumps(answer), flush=True)
@@ -248,6 +253,23 @@ async def test_correct_client_passes_client_check(capability, twin):
     client = Right({}, "n1", random.Random(7), False, set())
     steps = [step async for step in check_capability(client, capability)]
     assert len(steps) == len(CALLS[capability]) and not [step for step in steps if step[1]]
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+@pytest.mark.parametrize(
+    ("capability", "twin"), [(name, twin) for names, twin in CORRECT_CLIENTS.items() for name in names.split() if name in READ_BACKS]
+)
+async def test_a_read_back_tells_whether_the_write_took_effect(monkeypatch, capability, twin, is_written):
+    class Right(twin):
+        refused = lost = 0.0
+        open = close = AsyncMock()
+
+    client, names = Right({}, "n1", random.Random(7), False, set()), contract._make_names()
+    monkeypatch.setattr(contract, "_new_client", lambda *_: client)
+    monkeypatch.setattr(contract, "TIMEOUT_S", 0.1)
+    if is_written:
+        await contract._make_call(client, capability, next(call for call in CALLS[capability] if call.method in WRITE_METHODS), names)
+    assert await contract._has_taken_effect(None, "", capability, names) is is_written
 
 
 def test_client_check_covers_every_supported_method():

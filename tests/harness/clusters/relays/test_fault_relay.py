@@ -121,7 +121,7 @@ async def test_lossy_relay_forwards_the_request_and_closes_without_the_response(
         reader, writer = await asyncio.open_connection("127.0.0.1", relay.port)
         writer.write(b"hello\n")
         assert await reader.readline() == b"hello\n" and not relay.lost
-        relay.start_dropping()
+        relay.drop_response(1)
         writer.write(b"write\n")
         assert await reader.read() == b"" and relay.lost and received == [b"hello\n", b"write\n"]
         writer.close()
