@@ -10,6 +10,7 @@ The verdict is `unknown`, with the reason, if:
 - a kind of fault that the cluster supports was never both verified and exercised (if only a random mix chose it, that is just mentioned);
 - no kind of fault was exercised at all;
 - an operator's command never succeeded, or a line's crash point was never hit;
+- a line waited for another fault to begin, but did not overlap it;
 - with --require-faults, the cluster does not support a requested kind of fault;
 - the run lost its cluster or some of its events;
 - an essential condition was never met (other unmet conditions are listed as not exercised).
@@ -43,7 +44,7 @@ from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.events.base import Damaged, UnknownEvent
 from splitbrain.harness.core.events.cluster import Backends, ClusterDescribed, LeftOut, Nodes, NodesApart, UntestedApplication
 from splitbrain.harness.core.events.codec import KINDS
-from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, Places
+from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, OverlapMissed, Places
 from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.events.run import PhaseBegan, RunLost
 from splitbrain.harness.core.nemesis.schedule import EPISODE_FACTS
@@ -129,6 +130,7 @@ class Coverage:
             *(Reason("not-reached", line.says) for line in missed_points),
             *_explain_untested_faults(unexplained, context, declared),
             *(Reason("command-not-tested", text) for text in explain_untested_commands(commands, idle_lines)),
+            *(Reason("overlap-missed", missed.says, missed.detail, missed.hint) for missed in context.log.select(OverlapMissed)),
         ]
         too_few = list(find_missing_ops(history, context, declared, intervals))
         gaps = [*too_few, *_find_gaps(declared, counted, history, context)]
@@ -230,10 +232,12 @@ def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequenc
     evidences = [interval.evidence for interval in of_kind if interval.in_place]
     unaffected = {node: why for evidence in evidences for node, why in (evidence.get("left_whole") or {}).items()}
     is_impossible = bool(of_kind) and all(interval.evidence.get("impossible") for interval in of_kind)  # only an attempt could tell
+    hints = [interval.evidence["hint"] for interval in of_kind if not interval.in_place and "hint" in interval.evidence]
     along = {name: None for evidence in evidences for names in (evidence.get("along") or {}).values() for name in names}
     return {
         **({"left_whole": unaffected} if unaffected else {}),
         **({"all_skipped": True} if of_kind and all(interval.skipped for interval in of_kind) else {}),
+        **({"hint": hints[0]} if hints else {}),
         **({"along": list(along)} if along else {}),
         **({"unverified": len(lapses), "unverified_why": lapses[0]} if lapses else {}),
         **{key: request[key] for key in ("withheld", "danger", "lacking") if key in request},
@@ -314,7 +318,8 @@ def _explain_untested_faults(
         explained.update(kinds)
         detail = f"{format_name_list(kinds)} were never verified to be in effect ({why})"
         yield Reason(NOT_TESTED, f"the run did not test {', '.join(kinds)}", detail)
-    for kind, facts in faults.items():
+    # A line may have waited in vain for one that failed, so the failures come first.
+    for kind, facts in sorted(faults.items(), key=lambda item: (not item[1]["asked"], bool(item[1].get("all_skipped")))):
         if kind in explained or (kind == COMMAND and facts["possible"]):
             continue  # its group was explained above, and each command is checked separately
         if not facts["possible"]:
@@ -325,6 +330,9 @@ def _explain_untested_faults(
             continue  # exercise is measured only when a fault is healed
         if not facts["exercised"] and not facts["drawn"]:
             explained.add(kind)
+            if "hint" in facts:  # it took effect, and was given up
+                yield Reason(NOT_TESTED, f"{kind} did not finish", facts["why"], facts["hint"])
+                continue
             hint = SKIPPED_HINT if facts.get("all_skipped") else ""
             if kind == "partition" and is_single_node:
                 instead = (

@@ -84,6 +84,7 @@ class Command(Fault):
         running = asyncio.ensure_future(_run_all(view, targets, params, beside))
         # Register the cancellation as this fault's undo, so that the final heal kills a command that is still running.
         plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)
+        view.report_under_way(())
         start = time.monotonic()
         try:
             completions = await running

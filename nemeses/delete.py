@@ -41,6 +41,7 @@ class Delete(Fault):
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Delete the selected nodes' pods at once."""
+        view.report_under_way(())
         evidence = await delete_pods(plane, targets, float(params["grace"]))
         return Outcome("injected", evidence=evidence) if evidence["in_place"] else Outcome("failed", str(evidence["why"]), evidence)
 

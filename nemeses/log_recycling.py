@@ -51,6 +51,7 @@ class LogRecycling(Fault):
         running = view.running
         if running is None:
             return Outcome("skipped", "there is no target that could recycle a log")
+        view.report_under_way(())
         answers = await asyncio.gather(*(_recycle(running, node) for node in targets), return_exceptions=True)
         outcomes = {}
         for node, answer in zip(targets, answers, strict=True):

@@ -104,9 +104,7 @@ class Membership(Fault):
                 return await TaskChange(plane, token, targets, params, view).make()
         if view.running is not None and view.running.cluster.editor is not None:
             async with self._lock:
-                return await self._change_copy(
-                    ContainerChange(plane, token, view.running, view.rng.choice(list(targets)), params), view.rng
-                )
+                return await self._change_copy(ContainerChange(plane, token, view.running, view.rng.choice(list(targets)), params), view)
         if params.get("how", "replace") != "replace":
             return Outcome("skipped", f"how = {params['how']!r} needs a copy of a Compose project: --compose FILE")
         running, members = view.running, view.running.target.membership() if view.running is not None else None
@@ -129,7 +127,7 @@ class Membership(Fault):
             self._new_members.add(change.node.name)
         return outcome
 
-    async def _change_copy(self, change: ContainerChange, rng: Random) -> Outcome:
+    async def _change_copy(self, change: ContainerChange, view: View) -> Outcome:
         """Change a node of a copy, through the system's membership API if the target knows it."""
         self._new_members.intersection_update(change.holders)
         if obstacle := await change.find_obstacle() or await self._wait_for_new_members(change.running):
@@ -137,12 +135,14 @@ class Membership(Fault):
         await change.prepare()
         members = get_container_membership(change.running.target) if change.name in change.holders else None
         if members is not None:
-            return await self._change_member(change, members, rng)
+            return await self._change_member(change, members, view)
+        if change.how != "replace":  # a replaced node stays out until the heal, but these are over with their injection
+            view.report_under_way(())
         outcome = await change.make()
         self._new_members.update(outcome.evidence.get("nodes", ()))
         return outcome
 
-    async def _change_member(self, change: ContainerChange, members: ContainerMembership, rng: Random) -> Outcome:
+    async def _change_member(self, change: ContainerChange, members: ContainerMembership, view: View) -> Outcome:
         if change.how == "add":
             return Outcome("skipped", "a further member needs a name and addresses of its own; add it with a `command`")
         if change.how == "replace":
@@ -151,7 +151,9 @@ class Membership(Fault):
             await members.identify([change.running.access(name) for name in change.holders])
         except (Definite, Indefinite, OSError) as error:
             return Outcome("skipped", f"the members could not be listed: {error}")
-        outcome = await self._leave(CopyMemberChange(change, members, rng), change.least)
+        if change.how == "remove":
+            view.report_under_way(())
+        outcome = await self._leave(CopyMemberChange(change, members, view.rng), change.least)
         if change.how == "remove" and outcome.result == "injected":
             return await change.remove(Basis.API, outcome.evidence)
         return outcome

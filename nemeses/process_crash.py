@@ -65,7 +65,7 @@ class ProcessCrash(Fault):
                 return Outcome("skipped", f"{node} had no running process: already down")
             if not before[name].policy.restarts_after(KILLED_CODE):
                 return Outcome("skipped", f"{node} has no restart policy that would start it again", {"impossible": True})
-        problems = await asyncio.gather(*(_crash(restarter, token, name, before[name]) for name in names.values()))
+        problems = await asyncio.gather(*(_crash(restarter, token, name, before[name], view) for name in names.values()))
         reports = {node: NodeEvidence(was_up=True, in_place=not problem) for node, problem in zip(names, problems, strict=True)}
         evidence: Evidence = {"mechanism": "SIGKILL from the host", "nodes": reports, "in_place": not any(problems)}
         if not any(problems):
@@ -78,10 +78,11 @@ class ProcessCrash(Fault):
         return await undone(plane, token)
 
 
-async def _crash(restarter: Restarter, token: str, name: str, before: Sighting) -> str:
+async def _crash(restarter: Restarter, token: str, name: str, before: Sighting, view: View) -> str:
     """Return "" once the container has been started again, or else what went wrong."""
     if problem := await restarter.crash(token, name):
         return problem
+    view.report_under_way(())
     deadline = Deadline(MAX_RESTART_DELAY_S)
     while deadline.left():
         now = (await restarter.observe([name]))[name]

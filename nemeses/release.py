@@ -76,6 +76,7 @@ class Release(Fault):
         if (await queues.list_held()).keys().isdisjoint(links):
             return Outcome("skipped", "none of its links is held; a `hold` must be in effect")
         stepper = Stepper(queues, links, params["limit"], int(params["bursts"]), params["gap"])
+        view.report_under_way(())
         elected = ""
         if params["mode"] == "flow":
             await stepper.flow()

@@ -42,6 +42,7 @@ class Restart(Fault):
         killed = await proved(plane, token, await plane.kill(token, targets))
         if killed.result != "injected":
             return killed
+        view.report_under_way(())
         started = await plane.undo(token)
         evidence = {**killed.evidence, "started": started.get("nodes", {}), "exercised": started["exercised"]}
         if not started["in_place"]:

@@ -132,8 +132,6 @@ class Upgrade(Fault):
             if not report["in_place"]:
                 await editor.report_failure(node, basis)
             report.update(before=old_versions[node], **await self._reported_version(view.running, node))
-        if outcome.evidence["nodes"]:  # a replay must repeat even an upgrade that failed
-            outcome.evidence = {**outcome.evidence, "ran": True}
         return outcome
 
     async def _reported_version(self, running: Running, node: str) -> dict[str, str]:

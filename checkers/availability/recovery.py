@@ -19,6 +19,7 @@ from splitbrain.checkers.availability.requests import Ints
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, subtract_spans
 from splitbrain.checkers.not_recovered import find_final_heal
+from splitbrain.harness.check.timeline.intervals import TURN_KINDS, FaultInterval
 from splitbrain.harness.core.decisions.load_way import has_looping_proxy
 from splitbrain.harness.core.decisions.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.events.exits import MayExit
@@ -117,13 +118,19 @@ def _has_lasting_keys(run: Run, service: Service, outage: Measured) -> bool:
     return any(has_named_key(value) and value["key"] == last_value["key"] for value in values)
 
 
+def _is_failed_step(fault: FaultInterval) -> bool:
+    """Return whether an operator's own step, such as a promotion or a new image, went wrong. A mere restart excuses nothing."""
+    is_restart = fault.kind in TURN_KINDS and not fault.value.get("params", {}).get("image")
+    return bool(fault.evidence.get("ran")) and not fault.in_place and not is_restart
+
+
 def _find_excuse(run: Run, service: Service, outage: Measured, attempts: Ints, is_long: bool) -> str:
     """Return why the refusals do not prove that the system failed to recover, or ""."""
     if run.is_by_url:
         return "a run by URL cannot tell why"
     if any(allowance.is_damage for allowance in run.events.select(MayExit)):
         return "a fault had damaged or removed nodes"
-    if any(fault.evidence.get("ran") and not fault.in_place for fault in run.faults):  # such as a promotion
+    if any(map(_is_failed_step, run.faults)):
         return "a command of the schedule had failed"
     if not is_long or run.events.has(Interrupted):
         return "the load ended too soon to be sure"

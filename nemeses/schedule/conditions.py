@@ -7,6 +7,7 @@ node is primary, which nodes serve). So whole schedules can be tested in simulat
     primary-changed               a different node claims to be primary
     NAME begins | heals | ends    the fault of that line (or of "line 2") is in effect, starts being undone, or has been undone
     NAME done                     that line's turn is over: its fault has been undone, was skipped or has failed
+    NAME stops n2                 that line's rolling restart or upgrade has taken n2 down
     heal                          the fault of any line starts being undone
     node ready n2                 n2 serves again
     snapshot-taken                a node logs a text that the target's `snapshot_logs` names
@@ -35,23 +36,38 @@ OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
 ANY_OPERATION = "ops"
 FACTS = ("ready", "primary-changed", SNAPSHOT_TAKEN, ROW_DECIDED)  # the events that the run has to poll the cluster for
 _COUNT = re.compile(r"([\w-]+) (acknowledged|failed|unknown) (>=?) (\d{1,9})(?: since (.+))?")
-_LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends|done)")
+_LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends|done|stops \S+)")
 _READY = re.compile(r"node ready (\S+)")
+_NAMED_NODE = re.compile(r"(?:node ready| stops) (\S+)$")
+STOPS = "stops "  # with a node's name, the type of an event
+UNDER_WAY = "under-way"  # the fact that an injection has taken effect, though it has not completed; its value is a ScheduleEvent
+BEGAN_FIELD = "began_after_s"  # in the completion of such an injection: when it first did
 CONDITION_HINT = (
     'write "primary-changed", "NAME begins", "NAME heals", "NAME ends" (of a line with name = "NAME"), "line 2 ends", "heal", '
-    '"node ready n2", "snapshot-taken", "writes acknowledged > 100", "writes acknowledged > 20 since NAME begins", "before fsync wal/*"'
+    '"NAME stops n2", "node ready n2", "snapshot-taken", "writes acknowledged > 100", "writes acknowledged > 20 since NAME begins", '
+    '"before fsync wal/*"'
 )
 
 
 class ScheduleEvent(NamedTuple):
     """Something that a line of the schedule can wait for.
 
-    `what` is the type of event, and `of` its subject: a line's index for "begins", "heals", "ends" and "done"; that index as text
-    for "point"; a node for "ready"; and "" for the others.
+    `what` is the type of event, and `of` its subject: a line's index for "begins", "heals", "ends", "done" and "stops n2"; that
+    index as text for "point"; a node for "ready"; and "" for the others.
     """
 
     what: str
     of: int | str = ""
+
+    @property
+    def is_onset(self) -> bool:
+        """Whether a line's fault is in effect from this event on."""
+        return self.what == "begins" or self.what.startswith(STOPS)
+
+
+def name_stop(node: str) -> str:
+    """Return the type of the event that a node's turn has begun."""
+    return STOPS + node
 
 
 class CountCondition(NamedTuple):
@@ -96,7 +112,7 @@ def parse_condition(
     """
     normalized = " ".join(text.split())
     # Replace the user's name for a node by its canonical one (n1, n2, ...), also after "since".
-    if (match := _READY.search(normalized)) and len(named := resolve_name(match[1], node_aliases)) == 1:
+    if (match := _NAMED_NODE.search(normalized)) and len(named := resolve_name(match[1], node_aliases)) == 1:
         normalized = f"{normalized[: match.start(1)]}{named[0].key}{normalized[match.end(1) :]}"
     if match := _COUNT.fullmatch(normalized):
         f, outcome, relation, number, since = match.groups()
@@ -111,9 +127,9 @@ def _parse_event(normalized: str, location: str, line_indexes: Mapping[str, int]
         return ScheduleEvent("primary-changed")
     if normalized in ("heal", SNAPSHOT_TAKEN, ROW_DECIDED):
         return ScheduleEvent(normalized)
+    if nodes and (match := _NAMED_NODE.search(normalized)) and match[1] not in nodes:
+        raise UsageError(f"{location}: {match[1]!r} is not a node", way_out=f"available nodes: {', '.join(nodes)}")
     if match := _READY.fullmatch(normalized):
-        if nodes and match[1] not in nodes:
-            raise UsageError(f"{location}: {match[1]!r} is not a node", way_out=f"available nodes: {', '.join(nodes)}")
         return ScheduleEvent("ready", match[1])
     if match := _LINE.fullmatch(normalized):
         number, name, event_type = match.groups()

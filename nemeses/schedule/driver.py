@@ -17,7 +17,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.events.faults import FaultRequest, IdleLine, Mechanism
+from splitbrain.harness.core.events.faults import FaultRequest, IdleLine, Mechanism, OverlapMissed
 from splitbrain.harness.core.generators import any_of
 from splitbrain.harness.core.nemesis.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
@@ -39,9 +39,10 @@ from splitbrain.nemeses.schedule.episode_player import TYPICAL_EPISODE_T, Episod
 from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, list_uninstalled_episodes, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import ScheduleGenerator, schedule_generator, thread_name
-from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, normalize_fault_name
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, name_line, normalize_fault_name
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.opening import min_time_limit
+from splitbrain.nemeses.schedule.overlaps import find_missed_overlaps
 from splitbrain.nemeses.schedule.place_tries import PlaceTries
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
 from splitbrain.nemeses.schedule.primary_needs import describe_primary_need
@@ -433,7 +434,9 @@ class ScheduleDriver:
         for slot in self._slots:
             scopes += [slot.nodes_by_line] * len(slot.episode.tables)
         return {
-            thread: NemesisWorker(plane, self.clearance, view, active_faults, self.seed, scope, self.triggers.arrivals)
+            thread: NemesisWorker(
+                plane, self.clearance, view, active_faults, self.seed, scope, self.triggers.arrivals, self.triggers.announce
+            )
             for thread, scope in zip(self.threads(), scopes, strict=True)
         }
 
@@ -501,6 +504,10 @@ class ScheduleDriver:
         begun = injected - {entry.line - 1 for entry in skipped}
         return [*never_tried, *skipped, *self._list_blocked_repeats(begun)]
 
+    def list_missed_overlaps(self, ops: Iterable[Op]) -> list[OverlapMissed]:
+        """Return an event for each line of the user's own file that did not overlap the fault for which it had waited."""
+        return list(find_missed_overlaps(self._own_lines, ops)) if self._is_written else []
+
     def _list_blocked_repeats(self, begun: Iterable[int]) -> list[IdleLine]:
         """Return the entries of `idle` for repeating lines whose fault never ends. They name no fault, since that was tried."""
         blocked = []
@@ -508,7 +515,7 @@ class ScheduleDriver:
             line = self.lines[index]
             never_ends = line.lasts is None and not line.until and not self.faults[line.fault].instant
             if never_ends and len(line.at) > 1 and not line.loose:
-                says = f"{_name_line(index, line)} could not repeat: without `for`, its fault lasts until the end"
+                says = f"{name_line(index, line)} could not repeat: without `for`, its fault lasts until the end"
                 blocked.append(IdleLine(index + 1, says=says))
         return blocked
 
@@ -522,7 +529,7 @@ class ScheduleDriver:
         for index, attempts in sorted(completions.items()):
             line = self.lines[index]
             if not line.loose and not line.point and all(op.value.get("result") == "skipped" for op in attempts):
-                says = f"{_name_line(index, line)} was skipped: {attempts[0].error}"
+                says = f"{name_line(index, line)} was skipped: {attempts[0].error}"
                 skipped.append(IdleLine(index + 1, line.fault, says, skipped=True))
         return skipped
 
@@ -534,8 +541,8 @@ class ScheduleDriver:
         if self.is_shipped and self._is_late(line):
             return f"the fault {line.fault} did not fit into --time-limit {self.time_limit_s:g}"
         if line.is_optional:  # a replay may have dozens of them
-            return f"{_name_line(index, line)} did not reach `{line.when[0].text}`"
-        description = _name_line(index, line)
+            return f"{name_line(index, line)} did not reach `{line.when[0].text}`"
+        description = name_line(index, line)
         if line.point:
             outcome = f"its fault was not injected there: {failure}" if failure else self.triggers.misses.get(index, "it was never armed")
             return f"{description} waited in vain for `{line.when[0].text}`: {outcome}"
@@ -554,10 +561,6 @@ class ScheduleDriver:
 
 def _list_awaited_calls(lines: Iterable[Line]) -> list[str]:
     return [call for line in lines if line.point for call in line.point.point.calls]
-
-
-def _name_line(index: int, line: Line) -> str:
-    return f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
 
 
 def _ensure_selection(line: Line, node_count: int) -> Line:

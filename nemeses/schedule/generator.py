@@ -5,10 +5,12 @@ As a generator, the schedule sees faults, client operations and conditions as on
 
     WAITING -(due)-> INJECTING -(completed)-> HOLDING -(due)-> HEALING -(completed)-> WAITING for the next repetition, or done
 
-A failed or instant injection skips HOLDING and HEALING. A condition (`conditions.py`) never emits an operation itself; it only changes when
-a line is due. `op` then emits the operation of the line that is due first. For example, take a line with when = "primary-changed", after =
-"1s" and for = "3s". It waits with the due time NEVER. The primary changes at 10 s, so the injection is due at 11 s. Once that has been
-invoked, the heal is due at 14 s.
+A failed or instant injection skips HOLDING and HEALING. A line *begins* when its injection completes, unless its fault has said earlier
+that it is under way. A condition (`conditions.py`) never emits an operation itself; it only changes when a line is due.
+
+`op` emits the operation of the line that is due first. For example, take a line with when = "primary-changed", after = "1s" and for = "3s".
+It waits with the due time NEVER. The primary changes at 10 s, so the injection is due at 11 s. Once that has been invoked, the heal is due
+at 14 s.
 
 `update` must receive the schedule's own invocations (a heal refers to its injection by index), the clients' completions (which conditions
 count), and the facts that the run polls, such as a change of primary. A line has one fault at a time, so its `when` events are ignored
@@ -23,7 +25,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
 from splitbrain.harness.core.nemesis.schedule import BEHIND, CAUGHT_UP, RECOVERED, SERVED
 from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
-from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent, required_facts
+from splitbrain.nemeses.schedule.conditions import UNDER_WAY, Condition, CountCondition, ScheduleEvent, required_facts
 from splitbrain.nemeses.schedule.line import Line
 
 WAITING, INJECTING, HOLDING, HEALING = range(4)
@@ -45,6 +47,7 @@ class _LineState(NamedTuple):
     of      the history index of its current injection
     seen    completions counted so far for its current condition; -1 if it is not counting
     ended   whether its `until` has come true, which may happen while it is still being injected
+    begun   whether its fault has taken effect before the completion of its injection, as a rolling restart does
     """
 
     due: int
@@ -53,6 +56,7 @@ class _LineState(NamedTuple):
     of: int = -1
     seen: int = -1
     ended: bool = False
+    begun: bool = False
 
 
 class _Part(NamedTuple):
@@ -184,6 +188,8 @@ class ScheduleGenerator(Generator):
             return self._on_evidence(event.f, event.time)
         if event.process == FACT and event.f == BEHIND:
             return self._postpone(event.time + BEHIND_NS)
+        if event.process == FACT and event.f == UNDER_WAY:
+            return self._on_under_way(event.value, event.time)
         if event.process == FACT:
             return self._on_events([ScheduleEvent(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
@@ -196,6 +202,13 @@ class ScheduleGenerator(Generator):
         # Advance this line first, and then tell all lines that its fault has begun or ended.
         advanced = self._on_completion(line_index, state, event)
         return advanced._on_events(self._events_of(line_index, state, event), event.time)
+
+    def _on_under_way(self, event: ScheduleEvent, time: int) -> ScheduleGenerator:
+        """Handle an event of an injection that has not completed. Its line is counted among all lines of the schedule."""
+        line_index = int(event.of) - self.part.first_line
+        if not 0 <= line_index < len(self.states) or (state := self.states[line_index]) is None or state.mode != INJECTING:
+            return self
+        return self._with_state(line_index, state._replace(begun=True))._on_events([event._replace(of=line_index)], time)
 
     def _on_invoke(self, line_index: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Handle the invocation of a line's operation. A heal triggers events, and an injection fixes when its heal is due."""
@@ -231,7 +244,8 @@ class ScheduleGenerator(Generator):
             return []
         if event.type == FAIL:
             return [done]
-        return [begins, ends, done] if self._is_over(self.lines[line_index], event) else [begins]
+        onset = [] if state.begun else [begins]
+        return [*onset, ends, done] if self._is_over(self.lines[line_index], event) else onset
 
     def _is_over(self, line: Line, completion: Op) -> bool:
         """Return whether an injection needs no heal."""

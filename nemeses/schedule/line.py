@@ -178,6 +178,11 @@ def read_line(
     return substitute if line.fault in context.impossible else line
 
 
+def name_line(index: int, line: Line) -> str:
+    """Return how messages refer to the line with this index: `line 2 (partition, cut)`."""
+    return f"line {index + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
+
+
 def list_fallbacks(raw: Mapping[str, Any]) -> list[str]:
     """Return a line's fallbacks, in order of preference."""
     return [str(name) for name in _as_list(raw.get("fallback", []))]

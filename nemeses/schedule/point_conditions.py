@@ -35,7 +35,7 @@ class PointText(NamedTuple):
 def is_point(text: str) -> bool:
     """Return True if the condition is meant to name a point. A line may be called "before", as in "before ends"."""
     words = text.split()
-    if len(words) == 2 and words[1] in ("begins", "heals", "ends", "done"):
+    if (len(words) == 2 and words[1] in ("begins", "heals", "ends", "done")) or words[1:-1] == ["stops"]:
         return False
     return bool(words) and (
         words[0] in FIRST_WORDS or (words[0] in CALLS and words[1:2] not in (["acknowledged"], ["failed"], ["unknown"]))

@@ -23,7 +23,7 @@ from splitbrain.harness.core.nemesis.fault import View
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.points import Hit, RareCall, describe_place, format_point
-from splitbrain.nemeses.schedule.conditions import PointCondition, ScheduleEvent
+from splitbrain.nemeses.schedule.conditions import BEGAN_FIELD, UNDER_WAY, PointCondition, ScheduleEvent
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.schedule.place_tries import PlaceTries
@@ -114,13 +114,24 @@ class PointTriggers:
         if "done" in events:
             self._busy.discard(index)
         arrival = self.arrivals.pop(index, None) if op.type != INVOKE else None
+        self._arm_after(index, events)
+        if arrival is not None and arrival.hit is not None:
+            self._spawn(self._plane.points.release(arrival.hit.key))
+
+    def announce(self, event: ScheduleEvent) -> None:
+        """Handle an event of an injection that has not completed, and pass it to the generator."""
+        for triggers in (self, self._episode):
+            if triggers is not None and event.of in triggers._injections:
+                triggers._arm_after(int(event.of), (event.what,))
+        self._notify(UNDER_WAY, event)
+
+    def _arm_after(self, index: int, events: Sequence[str]) -> None:
+        """Arm the points that wait for one of these events of a line."""
         for waiting, condition in self._points.items():
             awaited = condition.since or ScheduleEvent("done", waiting - self._first_line)
             in_time = condition.since is None or self._elapsed_s() >= self._lines[waiting].window[0]
             if awaited.of == index - self._first_line and awaited.what in events and in_time:
                 self._begin_turn(waiting, {"of": self._injections[index], "event": awaited.what})
-        if arrival is not None and arrival.hit is not None:
-            self._spawn(self._plane.points.release(arrival.hit.key))
 
     def _has_turn_left(self, index: int) -> bool:
         line = self._lines[index]
@@ -213,4 +224,5 @@ def _list_events(op: Op) -> tuple[str, ...]:
         return ()
     if op.type == FAIL:
         return ("done",)
-    return ("begins", "ends", "done") if op.value.get("over") else ("begins",)
+    onset = () if BEGAN_FIELD in op.value else ("begins",)
+    return (*onset, "ends", "done") if op.value.get("over") else onset

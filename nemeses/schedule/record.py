@@ -48,7 +48,7 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
     for index, name in names.items():
         if name and uses[name] == 1:  # two lines cannot have the same name
             lines[index].setdefault("name", name)
-    ordered = sorted(lines.values(), key=lambda line: int(line["began_ns"]))  # in the order in which they began
+    ordered = [lines[index] for index in sorted(lines)]  # in the order in which they began
     for line in ordered:
         line.pop("began_ns")
     if named is None:
@@ -65,7 +65,7 @@ def _has_run(failed: Op) -> bool:
 def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     """Return the schedule line that repeats an injection, with only the parameters that differ from the defaults.
 
-    The extra key "began_ns" is for sorting and for computing the duration; the caller removes it.
+    The extra key "began_ns" is for computing the duration; the caller removes it.
     """
     options = get_options(fault)
     defaults = {key: option.default for key, option in options.items()}

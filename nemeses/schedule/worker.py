@@ -8,7 +8,7 @@ seed, the line and the repetition, so concurrent faults sample the same values i
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Any
 
@@ -22,8 +22,10 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
 from splitbrain.harness.core.protocols.impact import IMPACT_FIELD
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.workers.interpreter import NEMESIS_TIMEOUT_S
+from splitbrain.nemeses.schedule.conditions import BEGAN_FIELD, ScheduleEvent, name_stop
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.schedule.parameters import combination_error, works_without_selector
 from splitbrain.nemeses.schedule.point_triggers import Arrival
@@ -39,6 +41,7 @@ class NemesisWorker:
 
     All workers of a run share two dicts. `active_faults` maps the history index of each injection that is not yet healed to its fault, and
     `nodes_by_line` maps each named line to the nodes that it affected last. `arrivals` has the point at which a line is about to inject.
+    `announce` gets the events of an injection that has not completed.
     """
 
     blocking = False
@@ -54,7 +57,9 @@ class NemesisWorker:
         seed: int = 0,
         nodes_by_line: dict[str, list[str]] | None = None,
         arrivals: Mapping[int, Arrival] | None = None,
+        announce: Callable[[ScheduleEvent], None] = lambda event: None,
     ) -> None:
+        self._announce = announce
         self.arrivals = {} if arrivals is None else arrivals
         self.plane, self.clearance, self.active_faults, self.seed = plane, clearance, active_faults, seed
         self.nodes_by_line: dict[str, list[str]] = (
@@ -90,6 +95,7 @@ class NemesisWorker:
             return _completion(op, Outcome("skipped", why), {**op.value, "nodes": []})
         fault, request = self.clearance.permitted[op.f], op.value
         self._repetition += 1
+        invoked_s = clock.monotonic()
         view = self.view._replace(rng=Random(f"{self.seed} {request['line']} {self._repetition}"))
         if (
             fault.effect.partition(":")[0] not in LINK_EFFECTS
@@ -109,6 +115,18 @@ class NemesisWorker:
             if fault.effect.partition(":")[0] in RELEASING_EFFECTS or fault.name in RELEASING_FAULTS:
                 await self.plane.points.release(arrival.hit.key)
         targets = list(arrival.targets) if arrival is not None else []
+        onset: dict[str, float] = {}
+
+        def report_under_way(stopped: Sequence[str]) -> None:
+            if not onset:
+                onset[BEGAN_FIELD] = round(clock.monotonic() - invoked_s, 3)
+                if request.get("name"):
+                    self.nodes_by_line[request["name"]] = targets
+                self._announce(ScheduleEvent("begins", request["line"]))
+            for node in stopped:
+                self._announce(ScheduleEvent(name_stop(node), request["line"]))
+
+        view = view._replace(report_under_way=report_under_way)
         try:
             if why := combination_error(fault, request["params"]):  # checked again now that the random values are sampled
                 raise NoNodesSelected(why)
@@ -122,7 +140,7 @@ class NemesisWorker:
             outcome = Outcome("skipped", str(refusal))
         if outcome.result in ("skipped", "failed"):
             self.active_faults.pop(op.index, None)
-        value = {**request, **_affected(targets, outcome.evidence)}
+        value = {**request, **onset, **_affected(targets, outcome.evidence)}
         if outcome.result != "skipped" and (impact := fault.get_impact(request["params"])) is not None:
             value[IMPACT_FIELD] = msgspec.to_builtins(impact)
         if (fault.instant or outcome.evidence.get("over")) and outcome.result == "injected":

@@ -97,8 +97,20 @@ async def restart_in_turn(
         "took_ms": round((clock.monotonic() - began) * 1e3, 1),
     }
     if why:
-        return Outcome("failed", why, evidence)
+        # The turns so far have happened, so the table shows them and a replay repeats them.
+        return Outcome("failed", why, {**evidence, "ran": bool(reports), **_advise_on_limit(reports, float(params["limit"]))})
     return Outcome("injected", evidence=evidence) if was_up else Outcome("skipped", "no node had a running process: already down", evidence)
+
+
+def _advise_on_limit(reports: Mapping[str, NodeEvidence], limit_s: float) -> dict[str, str]:
+    """Return the evidence with a hint, if a node was started but did not serve in time."""
+    late = [node for node, report in reports.items() if "served_after_s" in report and not report["in_place"]]
+    if not late:
+        return {}
+    hint = f"see in logs/ what {late[0]} was waiting for"
+    if limit_s < MAX_STEP_S:
+        hint += f'; if it is only slow, give the line in your schedule a longer limit: limit = "{min(3 * limit_s, MAX_STEP_S):g}s"'
+    return {"hint": hint}
 
 
 async def _restart_group(
@@ -115,11 +127,14 @@ async def _restart_group(
     limit_s = float(params["limit"])
     grace_s = max(choose_grace_s(node, params, view) for node in group)
     if params["by"] == "delete":
+        view.report_under_way(group)  # the deletion returns only with the replacements
         stop_evidence = await delete_pods(plane, group, grace_s)
         if not stop_evidence["in_place"]:
             return str(stop_evidence["why"])
     else:
         stop_evidence = await (plane.kill(token, group) if params["by"] == "kill" else plane.stop(token, group, grace_s))
+        if stopped := [node for node in group if stop_evidence["nodes"][node]["was_up"]]:
+            view.report_under_way(stopped)
     for node in group:
         each = stop_evidence["nodes"][node]
         reports[node] = {"pids": each["pids"], "was_up": each["was_up"], "graceful": each.get("graceful", False), "in_place": False}

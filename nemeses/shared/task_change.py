@@ -58,6 +58,7 @@ class TaskChange:
     async def _start_first(self) -> Outcome:
         """A new server may exit because the old one holds a lock. Its restart policy then starts it again."""
         self._waiting.clear()
+        self._view.report_under_way(())
         try:
             for node in self._nodes:
                 await self._editor.start_successor(node, MAX_START_S)

@@ -273,7 +273,7 @@ async def test_slow_stops_stay_within_the_total_timeout(monkeypatch):
             return {"in_place": True}
 
     monkeypatch.setattr(turns, "clock", SimpleNamespace(monotonic=lambda: now[0]))
-    view = SimpleNamespace(running=None, cluster=None, nodes=NODES)
+    view = SimpleNamespace(report_under_way=lambda stopped: None, running=None, cluster=None, nodes=NODES)
     outcome = await turns.restart_in_turn(Plane(), "1", [["n1"], ["n2"], ["n3"]], {"by": "stop", "limit": 20.0, "pause": 0.0}, view)
     assert outcome.result == "injected" and now[0] == 60  # the last node gets as long as the first
     assert now[0] < Rolling().count_extra_seconds({"limit": 20.0, "pause": 0.0}, view)

@@ -80,6 +80,15 @@ class IdleLine(Event, frozen=True, tag="idle-line"):
     name: str = ""
 
 
+class OverlapMissed(Event, frozen=True, tag="overlap-missed"):
+    """A line of the schedule, counted from 1, waited for another fault to begin, but took effect only after it."""
+
+    line: int
+    says: str
+    detail: str
+    hint: str
+
+
 class EpisodeBegan(Event, frozen=True, tag="episode"):
     """An episode begins. Only a single round has its `number`, the `total`, and an estimate of the time that is left."""
 

@@ -101,6 +101,8 @@ class View(NamedTuple):
     poll_problem  returns why `primaries` may have missed one, or ""
     stopped       returns the nodes that a fault keeps without a process; size selectors avoid them if the new fault needs one
     logs          the run's folder with the nodes' logs
+    report_under_way  an injection that does its work before it returns calls this once that has begun, so that other lines can overlap
+                  it. If it takes the nodes in turn, it passes those that have just gone down
     """
 
     nodes: Sequence[str]
@@ -120,6 +122,7 @@ class View(NamedTuple):
     poll_problem: Callable[[], str] = str
     stopped: Callable[[], Collection[str]] = frozenset
     logs: Path | None = None
+    report_under_way: Callable[[Sequence[str]], None] = lambda stopped: None
 
     @property
     def spared(self) -> frozenset[str]:

@@ -105,6 +105,8 @@ class LoadDriver:
             self._record.store()
         for idle_line in self._record.list_idle_lines(has_ended_early=self._parts.load_stop.event.is_set()):
             self._events.emit(idle_line)
+        for missed_overlap in self._record.list_missed_overlaps():
+            self._events.emit(missed_overlap)
         if self._healer.lost is not None:
             raise self._healer.lost
 

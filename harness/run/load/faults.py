@@ -19,7 +19,7 @@ from splitbrain.harness.core.decisions.node_roles import (
 )
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.cluster import Backends
-from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine, Mechanism
+from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine, Mechanism, OverlapMissed
 from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.nemesis.fault import Running, View
@@ -112,6 +112,11 @@ class ScheduleRecord:
         self._stored_ns = self._now()
         with contextlib.suppress(OSError):  # full disk; the history has the same data
             write_schedule(self._path, self._driver.recorded(self._ops, self.start_ns))
+
+    def list_missed_overlaps(self) -> list[OverlapMissed]:
+        """Return the lines that came after the fault which they were to overlap."""
+        missed: list[OverlapMissed] = self._driver.list_missed_overlaps(self._ops)
+        return missed
 
     def list_idle_lines(self, has_ended_early: bool) -> list[IdleLine]:
         """Return the requested faults that were never tried, but not those that an early end of the load explains."""
