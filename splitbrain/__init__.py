@@ -238,8 +238,8 @@ _EXPORTS = {
     "Membership": _Export("splitbrain.harness.core.protocols.target", "view leave join"),
     "Model": _Export(
         "splitbrain.harness.check.interface.protocol",
-        "consistency checkers by_sessions of_sessions own words reads fits never_guessed reads_alone takes_models rivals stricter instead "
-        "specs",
+        "consistency checkers by_sessions of_sessions of_models own words reads fits never_guessed reads_alone takes_models rivals "
+        "stricter instead specs",
     ),
     "NeverDecreases": _Export("splitbrain.harness.core.protocols.status"),
     "Node": _Export("splitbrain.harness.core.protocols.site", "name index role label also instance port own_ports"),

@@ -23,7 +23,7 @@ from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
-    "set": Model("linearizable", [CheckerSpec("set-full", {"mode": "set"})]),
+    "set": Model("", [CheckerSpec("set-full", {"mode": "set"})], of_models=[CheckerSpec("set-full")]),
     "set-full": Model("linearizable", [CheckerSpec("set-full")], fits=lambda seen: seen.adds and not seen.counts),
 }
 

@@ -50,7 +50,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.recovery import DoublesCounted
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
+from splitbrain.harness.core.verdicts.verdict import ALLOWED_ANOMALIES, LAST_READS_ONLY, Anomaly, Reason, Verdict
 from splitbrain.harness.history.arrays.shapes import ATOM, OTHER, PAIR
 from splitbrain.harness.history.history import History
 
@@ -58,6 +58,7 @@ MAX_REPORTED = 8
 MODES = ("set-full", "set", "elements", "keys")
 MAY_BE_STALE = Reason("no-final-read", "the last read lacks some elements, but may only be stale", "the run has no final reads")
 NO_SNAPSHOTS = Reason("no-snapshots", "each element was checked separately; reads were not checked as snapshots")
+EARLIER_READS_UNCHECKED = Reason(LAST_READS_ONLY, "earlier reads were not checked", "--as set-full checks them all")
 QUANTILES = (0, 0.5, 0.95, 0.99, 1)
 
 
@@ -178,6 +179,8 @@ class SetFull:
             _add_pairs(verdict, pairs, has_removes)
         if self.mode == "elements" and verdict.valid is True:
             verdict.set_reasons(*verdict.list_reasons(), NO_SNAPSHOTS)
+        if self.mode == "set" and verdict.valid is True:
+            verdict.set_reasons(*verdict.list_reasons(), EARLIER_READS_UNCHECKED)
         return fates.account.close(verdict)
 
     def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.settings.registry import is_registered
+from splitbrain.harness.core.settings.registry import collect_declarations, is_registered
+from splitbrain.harness.core.verdicts.verdict import LAST_READS_ONLY
+from splitbrain.harness.report.advice import RUN_CHECKERS
 from splitbrain.harness.report.maelstrom_terms import describe_model_source
-from splitbrain.harness.report.meanings import WORKLOAD_RULES, describe_model
+from splitbrain.harness.report.meanings import CHECKER_RULES, WORKLOAD_RULES, describe_model
 from splitbrain.harness.store.results import Results
-
-# Whatever the model is called, a log's polls may be stale, and the sends of its transactions may interleave.
-LOG_RULE = "no acknowledged record is lost, duplicated, skipped or reordered, and no aborted one is polled"
 
 
 def format_model(model: str) -> str:
@@ -21,9 +20,10 @@ def describe_expected(results: Results) -> str:
     """Describe the model that was checked, in the workload's terms if it has a rule of its own, and where the model comes from."""
     workload = results.tested.get("workload") or ("total-queue" if "total-queue" in results.checkers else "")
     rule = WORKLOAD_RULES.get(workload) if results.expected == "linearizable" else None
-    text = f"{rule} (checked as linearizable)" if rule else format_model(results.expected)
+    relation = "which linearizability implies" if results.valid is not False and describe_checked(results) else "checked as linearizable"
+    text = f"{rule} ({relation})" if rule else format_model(results.expected)
     if "log" in results.checkers:
-        text = LOG_RULE
+        text = CHECKER_RULES["log"]
     chosen = results.tested.get("consistency")
     promised = results.tested.get("promised")
     if chosen:
@@ -54,11 +54,20 @@ def _still_holds(model: str, results: Results) -> bool:
 
 
 def describe_checked(results: Results) -> str:
-    """Return the workload's own rule if the model's name would claim more than was checked, or else ""."""
-    if "log" in results.checkers:
-        return f'the rule "{LOG_RULE}"'
-    is_any_order = results.expected == "linearizable" and "total-queue" in results.checkers
-    return f'the rule "{WORKLOAD_RULES["total-queue"]}"' if is_any_order else ""
+    """Return the checkers' own rules if the model's name would claim more than was checked, or else ""."""
+    names = [name for name in results.checkers if name not in RUN_CHECKERS and name not in collect_declarations("checkers", "RUNS")]
+    if results.holds or results.rules or not names or not CHECKER_RULES.keys() >= {*names}:
+        return ""
+    return " or ".join(f'the rule "{_get_rule(name, results)}"' for name in names)
+
+
+def _get_rule(checker: str, results: Results) -> str:
+    """Return what a checker has tested. That of sets finds stale reads too, if the model forbids them and all reads were checked."""
+    if checker != "set-full":
+        return CHECKER_RULES[checker]
+    if LAST_READS_ONLY in results.checkers[checker].get("codes", ()):
+        return f"{CHECKER_RULES[checker]} in the last reads"
+    return WORKLOAD_RULES["set"] if results.expected in ("linearizable", "strict-serializable") else CHECKER_RULES[checker]
 
 
 def hint_at_options(results: Results) -> str:

@@ -44,6 +44,26 @@ WORKLOAD_RULES: dict[str, str] = {  # what these workloads require when their mo
     "unique-ids": "no id is issued twice",
     "watch": "a watcher gets every write once and in order, also after it resumes",
 }
+# What the checkers test that can refute a consistency model, but cannot show that it holds.
+CHECKER_RULES: dict[str, str] = {
+    "bank": "every read shows the right total, and no forbidden debt",
+    "causal": "each operation of a chain sees those before it",
+    "causal-reverse": "a read that sees an insert also sees those that had completed before it began",
+    "counter": "a read lies between the least and the most that can have been added",
+    "echo": "every value comes back as it was sent",
+    # Whatever the model is called, a log's polls may be stale, and the sends of its transactions may interleave.
+    "log": "no acknowledged record is lost, duplicated, skipped or reordered, and no aborted one is polled",
+    "long-fork": "no two reads see two writes in opposite orders",
+    "monotonic": "a value that is only incremented never decreases",
+    "orders": "each unit is sold once, and nothing that was acknowledged is lost",
+    "predicate-g2": "at most one of the inserts that find a key free succeeds",
+    "replicas": "all nodes hold the same data at the end",
+    "set-full": "no acknowledged element is lost, duplicated or invented",
+    "staleness": "no read is older than the bound, if one is given",
+    "total-queue": WORKLOAD_RULES["total-queue"],
+    "unique-ids": WORKLOAD_RULES["unique-ids"],
+    "watch": WORKLOAD_RULES["watch"],
+}
 CYCLE_MEANINGS: dict[str, str] = {
     "G0": "transactions overwrote each other's writes in conflicting orders",
     "G1c": "transactions each depend on another's writes, so none can have come first",

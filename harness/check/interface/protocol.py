@@ -65,6 +65,7 @@ class Model(msgspec.Struct):
     stricter       likewise for a valid history
     takes_models   its checkers also accept a user's model of an object, as their option `model`
     instead        if it was guessed: instead(history, expected) names a model that can decide that consistency model, or is ""
+    of_models      if it has no default consistency model: the checkers to use when one is named; empty means `checkers`
     """
 
     consistency: str
@@ -81,13 +82,14 @@ class Model(msgspec.Struct):
     rivals: dict[str, str] = {}
     stricter: dict[str, str] = {}
     instead: Callable[[History, str], str] | None = None
+    of_models: list[CheckerSpec] = []
 
     def specs(self, by_sessions: bool, expected: str) -> list[CheckerSpec]:
         """Return the checkers for a history that is expected to satisfy the consistency model `expected`.
 
         If there are several, those whose class has a `decides(expected)` that returns False are left out, unless that leaves none.
         """
-        specs = self.of_sessions if by_sessions and self.of_sessions else self.checkers
+        specs = (self.of_sessions if by_sessions else []) or (self.of_models if expected else []) or self.checkers
         deciding = [spec for spec in specs if getattr(find("checkers", spec.name), "decides", lambda _: True)(expected)]
         return (deciding or specs) if len(specs) > 1 else specs
 

@@ -79,10 +79,14 @@ def _build_registry_table(kind: str) -> Any:
     table = _make_table(kind, "name", "description")
     if kind == "models":
         from splitbrain.harness.check.interface.protocol import known_models
+        from splitbrain.harness.report.meanings import CHECKER_RULES
 
         for name, model in sorted(known_models().items()):
+            checkers = [spec.name for spec in model.checkers]
             promise = f"as {model.consistency} " if model.consistency else ""
-            table.add_row(name, f"checked {promise}by {', '.join(spec.name for spec in model.checkers)}")
+            # Unlike the other checkers with a rule, that of sets decides linearizability if it is asked to.
+            rule = "" if promise and checkers == ["set-full"] else next(filter(None, map(CHECKER_RULES.get, checkers)), "")
+            table.add_row(name, f"checked by {', '.join(checkers)}: {rule}" if rule else f"checked {promise}by {', '.join(checkers)}")
         return table
     if kind == "formats":
         from splitbrain.harness.history.formats import list_format_names, load_format

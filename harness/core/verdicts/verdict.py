@@ -22,6 +22,7 @@ HINT_SEPARATOR = ". hint: "  # in the reason of a verdict, between the problem a
 OTHER_REASON = "other"  # the code of a reason that was given as a plain string
 CUT_SHORT = "cut-short"  # that of a run that ended early
 ALLOWED_ANOMALIES = "allowed-anomalies"  # that of a valid verdict's list of the anomalies that its model permits
+LAST_READS_ONLY = "last-reads-only"  # the code of the reason that a set's earlier reads were not checked
 SERVING, ROLE = "serving", "role:"  # values of `Downtime.of`; ROLE is a prefix
 
 
