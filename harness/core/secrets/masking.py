@@ -1,7 +1,7 @@
 """Masks secrets in whatever is stored or printed.
 
 Client libraries quote their URL in errors, servers log their settings, and run folders are shared as CI artifacts. Code that reads a secret
-must call `register_secrets`; forked processes inherit the registered ones. A password inside a URL is also recognized by its position.
+must call `register_secrets`; forked processes inherit the registered ones. Passwords in URLs and tokens are also recognized by their form.
 
 A secret that could be an ordinary word or number is masked only as a whole word within a longer text, because the names of operations,
 phases and nodes must stay as they are. All other secrets are called *distinctive*, and are masked everywhere.
@@ -25,6 +25,7 @@ from urllib.parse import unquote
 from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.secrets.password_syntax import find_stated_passwords, is_harmless, replace_stated_passwords
 from splitbrain.harness.core.secrets.substring_index import SubstringIndex
+from splitbrain.harness.core.secrets.token_forms import replace_tokens
 
 MASK = "***"
 MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may contain asterisks
@@ -180,7 +181,10 @@ def _compile_pattern(secret: str) -> re.Pattern[str]:
 
 def _build_alternatives(letter: str) -> str:
     code = ord(letter)
-    escapes = ["".join(f"%{byte:02x}" for byte in letter.encode(errors="replace")), rf"\\u{code:04x}", f"&#0*{code};", f"&#x0*{code:x};"]
+    encoded = letter.encode(errors="replace")
+    escapes = ["".join(f"%{byte:02x}" for byte in encoded), rf"\\u{code:04x}", f"&#0*{code};", f"&#x0*{code:x};"]
+    if not letter.isascii():  # as bytes or Latin-1 are printed by Python, C and Go; within JSON, each backslash is doubled
+        escapes += ["".join(rf"\\{{1,2}}(?:x{byte:02x}|{byte:03o})" for byte in encoded), rf"\\{{1,2}}x{code:02x}"]
     if name := _ENTITY_NAMES.get(code):
         escapes.append(f"&{name};")
     if letter == " ":
@@ -200,8 +204,8 @@ def find_url_passwords(text: str) -> list[str]:
 
 
 def has_secret(text: str) -> bool:
-    """Return whether a command or a file has a registered secret, or states a password. A reference such as ${NAME} is none."""
-    if _registry.forms.find(text, with_ordinary=True):
+    """Return whether a command or a file has a registered secret, a token or a stated password. A reference such as ${NAME} is none."""
+    if _registry.forms.find(text, with_ordinary=True) or replace_tokens(text, MASK) != text:
         return True
     return bool(find_stated_passwords(text) or find_url_passwords(text))
 
@@ -227,6 +231,11 @@ def mask_urls(text: str, marker: str = MASK) -> str:
     return _IN_TEXT.sub(replace, text) if "://" in text else text
 
 
+def _mask_by_form(text: str, marker: str = MASK) -> str:
+    """Mask passwords in URLs, and tokens. That is only for texts: values that checkers compare could become equal."""
+    return replace_tokens(mask_urls(text, marker), marker)
+
+
 def mask(text: str) -> str:
     """Mask the secrets in an error message, or in any other text that may also be a single name."""
     return mask_distinctive(text) if _NAME.fullmatch(text) else mask_output(text)
@@ -242,13 +251,13 @@ def mask_output(text: str) -> str:
 
 def _mask_plain_output(text: str) -> str:
     text = _registry.forms.replace(text, lambda _: MASK, with_ordinary=True)
-    return replace_stated_passwords(mask_urls(text), MASK)
+    return replace_stated_passwords(_mask_by_form(text), MASK)
 
 
 def mask_command(command: str) -> str:
     """Mask the secrets in a user's command so that a replay notices it."""
     masked = _registry.forms.replace(command, lambda _: MASK_IN_COMMAND, with_ordinary=not _NAME.fullmatch(command))
-    return mask_urls(masked, MASK_IN_COMMAND)
+    return _mask_by_form(masked, MASK_IN_COMMAND)
 
 
 def mask_json(text: str) -> str:
@@ -267,7 +276,7 @@ def mask_json(text: str) -> str:
 
 def mask_distinctive(text: str) -> str:
     """Mask the secrets in Splitbrain's own text, except ordinary words, which may be part of a command or a path."""
-    return mask_urls(_registry.forms.replace(text, lambda _: MASK, with_ordinary=False))
+    return _mask_by_form(_registry.forms.replace(text, lambda _: MASK, with_ordinary=False))
 
 
 def mask_bytes(data: bytes) -> bytes:
@@ -277,7 +286,7 @@ def mask_bytes(data: bytes) -> bytes:
 
 def may_hold_secret(data: bytes) -> bool:
     """Return False if there is certainly no registered secret and no URL. This is a cheap test."""
-    return b"://" in data or bool(_registry.secrets and _registry.forms.hints.find(data))
+    return b"://" in data or b"?" in data or bool(_registry.secrets and _registry.forms.hints.find(data))
 
 
 def mask_data(value: Any, keep: Container[str] = ()) -> Any:

@@ -26,7 +26,7 @@ SETTING_ENDINGS = frozenset({
     "args", "opts", "options", "flags", "command",
 })  # fmt: skip
 
-_KEY_NAME = re.compile(
+KEY_NAME = re.compile(
     r"(?<!routing_)(?<!partition_)(?<!cache_)(?<!sort_)(?<!shard_)(?<!primary_)"  # these name a column or an entry
     r"(?<![a-z])(key|salt|pepper|seed|pin|passcode|phrase|signature)$"
 )
@@ -72,7 +72,7 @@ def _is_readable(name: list[str], text: str, unknown: Set[str]) -> bool:
     is_plain = all(map(_is_plain, unknown))
     if is_plain and _PATH.fullmatch(text):
         return True
-    if _KEY_NAME.search("_".join(name)):
+    if KEY_NAME.search("_".join(name)):
         return len(text) < MIN_KEY_LENGTH or (is_plain and text.isalpha())
     if len(text) < MIN_LENGTH:
         return True

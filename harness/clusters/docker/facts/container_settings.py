@@ -7,13 +7,14 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.compose.labelled_files import describe_origin
+from splitbrain.harness.clusters.docker.compose.mounted_folders import SYSTEM_FOLDER, describe_files, describe_folder, is_settings_file
 from splitbrain.harness.clusters.docker.compose.origins import Origins, describe_env_files, read_origins
 from splitbrain.harness.clusters.docker.engine.container_files import open_files
 from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine, is_owner_alive
@@ -22,9 +23,12 @@ from splitbrain.harness.core.secrets.private_values import list_tokens
 from splitbrain.harness.core.secrets.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 
 MAX_FILES = 20  # of one container
+MAX_FETCHED_BYTES = 2 << 20  # of a mount that is not on this machine, or that we may not read
+LOCAL_HOST = "127.0.0.1"
 Inspection = Mapping[str, Any]
 
 _files_by_start: dict[tuple[str, str], dict[str, str]] = {}  # a project is inspected many times, and reading a file is slow
+_fetched_mounts: dict[tuple[str, str], list[Settings]] = {}
 
 
 def register_container_secrets(engine: Engine, containers: Collection[str]) -> None:
@@ -37,7 +41,26 @@ def register_container_secrets(engine: Engine, containers: Collection[str]) -> N
             inspections |= _inspect_existing(engine, members - inspections.keys())
         env_files = {file for inspection in inspections.values() for file in _find_origins(inspection).env_files}
         containers_settings = [_add_origins(engine, inspection, read_settings(engine, inspection)) for inspection in inspections.values()]
-        register_settings([*containers_settings, *describe_env_files(sorted(env_files))])
+        mounted = [settings for inspection in inspections.values() for settings in _describe_mounts(engine, inspection)]
+        register_settings([*containers_settings, *mounted, *describe_env_files(sorted(env_files))])
+
+
+def _describe_mounts(engine: Engine, inspection: Inspection) -> Iterator[Settings]:
+    """Describe the files of settings in a container's mounts, except in writable volumes, which hold data."""
+    is_copy = _is_of_live_copy(inspection["Config"].get("Labels") or {})  # what it can write is a copy of what has been searched
+    for mount in inspection.get("Mounts") or ():
+        source, is_bind = mount.get("Source", ""), mount.get("Type") == "bind"
+        if (mount.get("RW", True) and (is_copy or not is_bind)) or (is_bind and SYSTEM_FOLDER.fullmatch(source)):
+            continue
+        if is_bind and engine.host == LOCAL_HOST and os.access(source, os.R_OK):
+            yield from describe_folder(source)
+            continue
+        if (place := (inspection["Id"], mount["Destination"])) not in _fetched_mounts:
+            # The Engine hands out a folder only as a whole, so it must be small.
+            files = open_files(engine, inspection["Id"], mount["Destination"], MAX_FETCHED_BYTES)
+            texts = {path: file.read().decode("utf-8-sig", "replace") for path, file in files if is_settings_file(path)}
+            _fetched_mounts[place] = describe_files(texts)
+        yield from _fetched_mounts[place]
 
 
 def _inspect_existing(engine: Engine, containers: Collection[str]) -> dict[str, Inspection]:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.compose.mounted_folders import describe_folder
 from splitbrain.harness.clusters.docker.compose.origins import describe_env_files, read_origins
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secrets.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
@@ -21,14 +22,23 @@ PLACE_KEYS = (
 
 
 def register_file_secrets(model: Model, source: CopySource) -> None:
-    """Mask the secrets of a resolved project, of its files with variables and of its set-up command from now on."""
+    """Mask the secrets of a resolved project, of its files with variables, its folders and its set-up command from now on."""
     origins = read_origins(source.files, source.variable_files, source.folder)
     services = [replace(_describe_service(model, name), public=origins.public) for name in model["services"]]
     secrets = {name: _read_file(definition).strip() for name, definition in model.get("secrets", {}).items()}
     places = [model.get("name", ""), source.folder, *source.files]
     places += [each["name"] for key in ("volumes", "networks") for each in model.get(key, {}).values() if each and "name" in each]
     project = [Settings(commands=[[source.set_up]], places=places), Settings(variables=secrets, public=frozenset())]
-    register_settings([*services, *project, *describe_env_files(origins.env_files)])
+    folders = [settings for path in dict.fromkeys(_list_folders(model)) for settings in describe_folder(path)]
+    register_settings([*services, *project, *folders, *describe_env_files(origins.env_files)])
+
+
+def _list_folders(model: Model) -> Iterator[str]:
+    """Yield the paths that the services mount, and those from which their images are built."""
+    for service in model["services"].values():
+        yield from (unescape_dollars(mount["source"]) for mount in service.get("volumes", ()) if mount["type"] == "bind")
+        if context := (service.get("build") or {}).get("context"):
+            yield unescape_dollars(context)
 
 
 def _describe_service(model: Model, name: str) -> Settings:
