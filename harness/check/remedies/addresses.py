@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from ipaddress import ip_address, ip_network
 
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.remedies.proxy_settings import HAPROXY_LOOKUP, NGINX_LOOKUP
 from splitbrain.harness.check.timeline.log_evidence import quote_text
 from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
 from splitbrain.harness.core.events.collection import Events
@@ -23,8 +24,8 @@ USE_NAMES = f"{FIX_ADDRESSES}; or let it store host names instead"
 OCTET = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 IPV4_ADDRESS = re.compile(rf"(?<![\d.]){OCTET}(?:\.{OCTET}){{3}}(?!\.?\d)", re.ASCII)
 PROXY_ACTION = (
-    "Let the proxy look the name up again, as with `resolvers` in HAProxy or `resolver 127.0.0.11 valid=10s` in nginx; "
-    "or give each server an ipv4_address"
+    f"Let the proxy look the name up again, as with {HAPROXY_LOOKUP}, {NGINX_LOOKUP}, "
+    "or `mysql-monitor_local_dns_cache_ttl=10000` in ProxySQL; or give each server an ipv4_address"
 )
 SERVICE_ACTION = "Let it look the name up for each new connection, or give each server an ipv4_address"
 FIXED_ADDRESS_COST = (

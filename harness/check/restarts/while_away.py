@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.remedies.proxy_settings import HAPROXY_LOOKUP, NGINX_LOOKUP
 from splitbrain.harness.check.remedies.restart_policies import suggest_policy
 from splitbrain.harness.check.restarts.left_down import add_cure, note_left_down
 from splitbrain.harness.check.restarts.stays_down import UNDECIDED_HINT
@@ -33,10 +34,7 @@ MIN_PROXY_WAIT_NS = 20_000_000_000
 FAILED_LOOKUP = re.compile(r"resolv|not found|not known|unknown host|no such host|lookup|translate host", re.IGNORECASE)
 KEEP_DATA = "Let the start script clone the primary only if the data folder is empty, and never delete that folder"
 KEEP_DATA_COST = "a replica that has fallen too far behind must then be emptied by hand"
-START_WITHOUT_NAME = (
-    "Let the proxy start without a server's name, as with `resolvers` and `init-addr last,libc,none` in HAProxy, "
-    "or `resolver 127.0.0.11` and the name in a variable in nginx"
-)
+START_WITHOUT_NAME = f"Let the proxy start without a server's name, as with {HAPROXY_LOOKUP}, or {NGINX_LOOKUP}"
 START_WITHOUT_NAME_COST = "a misspelled name then no longer keeps the proxy from starting"
 NEEDS_OWN_FILE = Change(obstacle="it is a change to that service's own script or configuration")
 

@@ -19,7 +19,8 @@ from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.addresses import AddressMover, Move
 from splitbrain.harness.core.protocols.cluster import Cluster, Say
 
-PROXY_LIMIT_S = 65.0  # by default, ProxySQL looks its servers up once a minute
+# MySQL Router 9.7 keeps an address for 60 s, with a jitter of 20 %. ProxySQL looks once a minute for those that are older than its limit.
+PROXY_LIMIT_S = 75.0
 MIN_QUIET_S = 5.0  # longer than the usual interval of a proxy's checks
 POLL_S = 1.0
 

@@ -63,7 +63,7 @@ async def test_a_proxy_that_keeps_the_old_address_has_not_recovered(follow):
     assert (lost["node"], lost["waited_s"]) == ("n3", PROXY_LIMIT_S)
     (fix,) = select_address_fixes(Events.of(events), ["not-recovered"])
     assert fix.says == "n1 moved from 10.0.0.2 to 10.0.0.9, but n3 still connects to the old address"
-    assert "`resolvers`" in fix.action
+    assert all(setting in fix.action for setting in ("`resolvers`", "valid=10s", "in a variable", "mysql-monitor_local_dns_cache_ttl"))
 
 
 async def test_a_stack_is_not_advised_to_fix_addresses(follow):
@@ -73,7 +73,7 @@ async def test_a_stack_is_not_advised_to_fix_addresses(follow):
     assert "n3 still connects" in fix.says and "ipv4_address" not in fix.action
 
 
-@pytest.mark.parametrize("cache_s", [10, 60, PROXY_LIMIT_S - 1])
+@pytest.mark.parametrize("cache_s", [10, 60, 72, PROXY_LIMIT_S - 1])  # 72 s is the longest of MySQL Router
 async def test_a_proxy_may_keep_it_for_a_while(follow, cache_s):
     events, waited_s = await follow(n3=cache_s)
     assert [(event["event"], event["callers"]) for event in events] == [("moved", [])]

@@ -50,3 +50,8 @@ def test_a_proxy_must_serve_if_the_store_does_and_all_must_be_back(tmp_path, see
 @pytest.mark.parametrize(("log", "mechanisms"), [(NO_NAME, ["missing-name"]), ("cannot bind socket", [])])
 def test_only_a_failed_lookup_is_blamed_on_the_name(tmp_path, log, mechanisms):
     assert [fix.mechanism for fix in check(tmp_path, RESTART_S, log, meanwhile="looping").fixes] == mechanisms
+
+
+def test_the_fix_for_nginx_also_lets_it_follow_a_new_address(tmp_path):
+    (fix,) = check(tmp_path, RESTART_S, NO_NAME, meanwhile="looping").fixes
+    assert "valid=10s" in fix.action and "in a variable" in fix.action
