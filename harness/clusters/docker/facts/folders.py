@@ -18,6 +18,7 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME, is_within
 from splitbrain.harness.clusters.docker.engine.engine import ROLE, Engine
 from splitbrain.harness.clusters.docker.engine.labels import WORKING_DIR
+from splitbrain.harness.clusters.docker.facts.container_image import inspect_image_of
 
 MAX_INIT_DURATION = timedelta(minutes=5)  # init containers run shorter than this; a stopped service has usually run longer
 NON_DATA_PATH = re.compile(  # folders for other things than data
@@ -148,7 +149,7 @@ class _ContainerInventory:
     def _declared_volumes(self, container_id: str) -> Mapping[str, Any]:
         """Return the folders that the container's image declares as volumes."""
         try:
-            return (self._api.inspect_image(self._inspected[container_id]["Image"]).get("Config") or {}).get("Volumes") or {}
+            return (inspect_image_of(self._api, self._inspected[container_id]).get("Config") or {}).get("Volumes") or {}
         except APIError:  # removed since
             return {}
 

@@ -14,6 +14,7 @@ from docker.errors import APIError, NotFound
 from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES
 from splitbrain.harness.clusters.docker.engine.container_files import read_small_file, stat_path
 from splitbrain.harness.clusters.docker.engine.engine import Engine
+from splitbrain.harness.clusters.docker.facts.container_image import inspect_image_of
 from splitbrain.harness.clusters.docker.facts.facts import list_processes
 from splitbrain.harness.clusters.docker.facts.storage import list_declared_mounts
 from splitbrain.harness.core.events.projects import Launches, ServiceLaunch
@@ -63,7 +64,7 @@ def describe_launches(engine: Engine, nodes: Sequence[Node]) -> Launches:
 def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     container = engine.api.inspect_container(node.label)
     config = container["Config"]
-    inspected_image = engine.api.inspect_image(container["Image"])
+    inspected_image = inspect_image_of(engine.api, container)
     image = inspected_image.get("Config") or {}
     launch = ServiceLaunch(node.role, config["Image"], _keep_public(image.get("Entrypoint")), _keep_public(image.get("Cmd")))
     assignments = (text.partition("=") for text in config.get("Env") or ())

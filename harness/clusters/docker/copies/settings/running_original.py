@@ -12,6 +12,7 @@ from docker.errors import NotFound
 from splitbrain.harness.clusters.docker.copies.settings.settings_files import list_project_containers
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.labels import PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.facts.container_image import inspect_image_of
 from splitbrain.harness.core.protocols.copies import Copy
 
 Inspection = Mapping[str, Any]
@@ -52,7 +53,7 @@ def _describe_launch(engine: Engine, container: Inspection) -> tuple[object, ...
     """The copy's build of an image has other labels, but the same layers. Compose 1 adds a variable to a container that it replaces."""
     variables = {text for text in container["Config"]["Env"] or () if not text.startswith("affinity:")}
     shared = {mount["Destination"] for mount in container["Mounts"] if mount["Type"] == "bind" and not mount["RW"]}
-    layers = engine.api.inspect_image(container["Image"])["RootFS"].get("Layers")
+    layers = inspect_image_of(engine.api, container)["RootFS"].get("Layers")
     return container["Path"], container["Args"], variables, shared, layers
 
 
