@@ -11,6 +11,7 @@ from splitbrain.harness.clusters.survey.detection import instance_for_node
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.etcd.client import EtcdClient
+from splitbrain.targets.mariadb.standing_risks import REPLICAS_NEEDED
 from splitbrain.targets.memory_limit import MIB, MemoryBudget, list_limit_risks
 from splitbrain.targets.redis import standing_risks, topology
 from splitbrain.targets.redis.memory import Memory, assess_memory
@@ -194,6 +195,29 @@ def test_a_binary_log_that_nothing_purges(monkeypatch, settings, is_risk):
 
     monkeypatch.setattr("splitbrain.targets.mariadb.topology.connect", lambda access: contextlib.nullcontext(SimpleNamespace(ask=ask)))
     assert len(read_risks("mariadb", sb.Instance("MariaDB"))) == is_risk
+
+
+@pytest.mark.parametrize(
+    ("expiry_s", "needed", "connected", "advised"),
+    [
+        (864000, 1, 0, {REPLICAS_NEEDED}),
+        (864000, 2, 1, {REPLICAS_NEEDED}),
+        (864000, 1, 1, set()),
+        (864000, 0, 0, set()),
+        (0, 1, 0, {REPLICAS_NEEDED, "binlog_expire_logs_seconds"}),
+        (0, 1, 1, {"binlog_expire_logs_seconds"}),
+    ],
+)
+def test_a_binary_log_that_expires_only_with_replicas(monkeypatch, expiry_s, needed, connected, advised):
+    variables = {"log_bin": "ON", "binlog_expire_logs_seconds": expiry_s, REPLICAS_NEEDED: needed}
+
+    async def ask(statement, names):
+        values = {"Slaves_connected": connected} if "status" in statement else variables
+        return [(name, str(value)) for name, value in values.items() if name.lower() in names]
+
+    monkeypatch.setattr("splitbrain.targets.mariadb.topology.connect", lambda access: contextlib.nullcontext(SimpleNamespace(ask=ask)))
+    risks = read_risks("mariadb", sb.Instance("MariaDB"))
+    assert {name for risk in risks for name in variables if name in risk.action} == advised
 
 
 def test_the_warning_about_maxmemory_is_the_same_in_each_run():
