@@ -10,7 +10,7 @@ from splitbrain.targets.redis.chores import SNAPSHOT
 ERRORS = (
     KnownError(SNAPSHOT.local_cause, "Redis may not write to its folder, so each snapshot fails", SNAPSHOT.action),
     KnownError(
-        re.compile("Unable to AUTH to MASTER|MASTER aborted replication with an error: NOAUTH"),
+        re.compile("Unable to AUTH to (?:MASTER|PRIMARY)|(?:MASTER|PRIMARY) aborted replication with an error: NOAUTH"),  # Redis, Valkey
         "the primary refuses the login of a replica",
         "Set masterauth on every server to the password in requirepass",
     ),

@@ -66,3 +66,16 @@ def test_lines_that_come_together_are_one_error_with_the_known_line_first():
     (error,) = count(range(-3, 12, 5), "ERROR: the check failed", NO_ROLE).list_repeating(END_S)
     explained = explain_repeating_error(error)
     assert explained.lines == ['FATAL: role "root" does not exist', "ERROR: the check failed"] and "-U" in explained.action
+
+
+@pytest.mark.parametrize("primary", ["MASTER", "PRIMARY"], ids=["redis", "valkey"])
+@pytest.mark.parametrize(
+    "message",
+    [
+        "Unable to AUTH to {}: -WRONGPASS invalid username-password pair or user is disabled.",
+        "{} aborted replication with an error: NOAUTH Authentication required.",
+    ],
+)
+def test_a_replica_whose_login_is_refused_gets_its_fix(primary, message):
+    (error,) = count(STEADY, f"1:S 10 Jan 2027 13:00:00.120 # {message.format(primary)}").list_repeating(END_S)
+    assert "masterauth" in explain_repeating_error(error).action
