@@ -15,6 +15,7 @@ from splitbrain.checkers.options import INITIAL_OPTION, KEYED_OPTION, NIL_OPTION
 from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.settings.options import Option
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdicts.fault_costs import STALE_READ
 from splitbrain.harness.core.verdicts.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
@@ -94,6 +95,8 @@ class Staleness:
             return Verdict(False, anomalies=anomalies, counts={"garbage-read": len(reads.garbage)}, facts=facts)
         verdict = self._verdict(reads, facts)
         verdict.at_end = check_latest_writes(reads, history, context)
+        if context.is_run:
+            verdict.spans = {STALE_READ: reads.list_stale_spans()}
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:

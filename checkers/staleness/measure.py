@@ -108,6 +108,12 @@ class Measurements:
         order = np.lexsort([-row[estimate, stale] for estimate in (MOST, LEAST) for row in (self.nanoseconds, self.versions)])
         return np.concatenate((stale[order], np.flatnonzero(self.versions[MOST] == 0)))
 
+    def list_stale_spans(self) -> list[tuple[int, int]]:
+        """Return two positions for each read that was certainly behind: the first acknowledgement that it missed, and its completion."""
+        stale = np.flatnonzero(self.is_behind)
+        missed = np.searchsorted(self.time, self.time[self.call[stale]] - self.nanoseconds[LEAST, stale])
+        return list(zip(np.minimum(missed, self.call[stale]).tolist(), self.ret[stale].tolist(), strict=True))
+
     def describe(self, read: int) -> ReadStaleness:
         """Return the staleness of one read, with its operations."""
         ops, seen = self.ops, self.seen[read]

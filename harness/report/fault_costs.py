@@ -10,6 +10,7 @@ from splitbrain.harness.core.settings.durations import format_latency, format_up
 from splitbrain.harness.core.util.formatting import escape_line, format_count, merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdicts.fault_costs import ACCEPTING_LIMIT, LOSS_ACCEPTED, FaultCost, Outage
+from splitbrain.harness.report.placed_violations import has_only_stale_reads, list_unplaced_types
 from splitbrain.harness.store.results import Results
 
 NOTHING = "-"
@@ -226,12 +227,20 @@ def _list_cells(results: Results, rows: Sequence[FaultCost], in_full: bool) -> l
         "new primary": _format_failover,
         "rejoined": _format_rejoin,
         "lost" if application else "lost writes": lambda row: _format_loss(row, has_room=in_full or not application),
-        "violations": lambda row: f"{sum(row.violations.values()):,}" if in_full and row.violations else NOTHING,
+        "violations": lambda row: _format_violations(row, results) if in_full else NOTHING,
         "doubled": lambda row: NOTHING if row.doubled is None else f"{row.doubled:,}",
     }
     columns = [[title, *(label_nodes(format_cell(row), results.names) for row in rows)] for title, format_cell in formats.items()]
     filled = [column for column in columns if any(cell != NOTHING for cell in column[1:])]
     return [list(cells) for cells in zip(*filled, strict=True)]
+
+
+def _format_violations(row: FaultCost, results: Results) -> str:
+    """Return a row's count. If some violations are in no row, it is only a lower bound, and a row without any is not shown as clean."""
+    count = sum(row.violations.values())
+    if any(each.violations for each in results.availability) and list_unplaced_types(results) and not has_only_stale_reads(results):
+        return f"at least {count:,}" if count else "unknown"
+    return f"{count:,}" if count else NOTHING
 
 
 def _align(cells: list[list[str]]) -> list[str]:

@@ -12,7 +12,7 @@ from math import inf
 from splitbrain.harness.check.assessed_row import measure_recovery
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.core.verdicts.fault_costs import FULLY_COUNTED_TYPES, MEASURED_TYPES, FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES, STALE_READ, FaultCost
 from splitbrain.harness.core.verdicts.rulings import Doubt
 from splitbrain.harness.report.advice import RUN_CHECKERS, list_undecided_checkers
 from splitbrain.harness.report.assessment.losses import NO_LOSS
@@ -20,7 +20,6 @@ from splitbrain.harness.report.assessment.rows import (
     NO_ANOMALY,
     NOT_TESTED,
     NOT_TIMED,
-    STALE_READ,
     TableRow,
     format_brief_time,
     format_outage_cell,
@@ -29,9 +28,10 @@ from splitbrain.harness.report.assessment.rows import (
 from splitbrain.harness.report.assessment.table import format_rows
 from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_slowdown
 from splitbrain.harness.report.meanings import format_anomaly_count
+from splitbrain.harness.report.placed_violations import has_only_stale_reads, list_unplaced_types
+from splitbrain.harness.store.accepted_rows import LOST_WRITE
 from splitbrain.harness.store.results import Results
 
-LOST_WRITE = "lost-write"
 UNKNOWN, NONE_FORBIDDEN = "unknown", "none forbidden"
 BEFORE_FAULTS = "before the first fault"
 MAX_LABEL_CHARS = 48
@@ -52,7 +52,7 @@ def format_schedule_table(results: Results, width: int, most_lines: int | None =
 def list_schedule_rows(results: Results) -> list[TableRow]:
     """Return a row for each fault in order, and then for each that was never injected."""
     rows = []
-    if all(cost.ops for cost in results.availability) and _list_unplaced_types(results):
+    if all(cost.ops for cost in results.availability) and list_unplaced_types(results) and not has_only_stale_reads(results):
         rows.append(TableRow(BEFORE_FAULTS, (), UNKNOWN, f"{UNKNOWN}: not every violation can be dated"))
     for cost in results.availability:
         cells = [_format_outage(cost), _format_loss(cost, results), _format_anomalies(cost, results), _format_recovery(cost, results)]
@@ -138,8 +138,8 @@ def _format_outage(cost: FaultCost) -> str:
 
 
 def _format_loss(cost: FaultCost, results: Results) -> str:
-    if cost.lost is None:
-        return UNKNOWN
+    if cost.lost is None:  # the column is left out if the workload counts none; a register shows only its latest write
+        return UNKNOWN if any(each.of != "keys" for each in results.at_end) else ""
     if cost.lost:
         return f"{'likely ' if cost.lost_in_doubt else ''}{cost.lost:,} of {sum(each.acknowledged for each in results.at_end):,}"
     return f"up to {cost.maybe_lost:,}" if cost.maybe_lost else NO_LOSS
@@ -147,7 +147,11 @@ def _format_loss(cost: FaultCost, results: Results) -> str:
 
 def _format_anomalies(cost: FaultCost, results: Results) -> str:
     counted = cost.violations
-    unplaced = _list_unplaced_types(results)
+    unplaced = list_unplaced_types(results)
+    if cost.stale_reads is not None and has_only_stale_reads(results):
+        if cost.stale_reads:
+            return format_count(cost.stale_reads, "stale read")
+        return f"up to {format_count(cost.maybe_violations, 'stale read')}" if cost.maybe_violations else "no stale read"
     if counted:
         total = sum(counted.values())
         names = {format_anomaly_count(type_, total) for type_ in counted}
@@ -164,24 +168,6 @@ def _format_anomalies(cost: FaultCost, results: Results) -> str:
         return UNKNOWN
     has_permitted = results.counts.keys() - {*results.broken, *MEASURED_TYPES, LOST_WRITE}
     return NONE_FORBIDDEN if has_permitted else NO_ANOMALY
-
-
-def _list_anomaly_types(results: Results) -> list[str]:
-    """Return the violated types that no other column shows."""
-    shown = set(MEASURED_TYPES)
-    if any(cost.lost for cost in results.availability):
-        shown.add(LOST_WRITE)
-    return [type_ for type_ in results.broken if type_ not in shown]
-
-
-def _list_unplaced_types(results: Results) -> list[str]:
-    """Return the types of which some violations may be in no row, since their checker counts many as one, or has kept only examples."""
-    return [
-        type_
-        for type_ in _list_anomaly_types(results)
-        if type_ not in FULLY_COUNTED_TYPES
-        or sum(cost.violations.get(type_, 0) for cost in results.availability) < results.counts.get(type_, 1)
-    ]
 
 
 def _measure_split(cost: FaultCost, results: Results) -> float:
@@ -237,7 +223,7 @@ def _is_cleared(cost: FaultCost, results: Results) -> bool:
     """Return whether a run that is not valid is so only because of other rows."""
     if results.valid is not False or any(isinstance(ruling, Doubt) for ruling in results.rulings):
         return False
-    if cost.maybe_lost or cost.maybe_violations or cost.not_rejoined or _list_unplaced_types(results):
+    if cost.maybe_lost or cost.maybe_violations or cost.not_rejoined or list_unplaced_types(results):
         return False
     if cost.majority_down_s and "majority-outage" in results.broken:  # a row does not say whether it is over the promise
         return False

@@ -16,6 +16,7 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess
 from splitbrain.harness.check.safeguards.doubtful_replies import weigh_doubtful_replies
 from splitbrain.harness.check.witnesses.verify import check_conforming
+from splitbrain.harness.core.verdicts.fault_costs import STALE_READ
 from splitbrain.harness.core.verdicts.verdict import Verdict
 from splitbrain.harness.store.results import Results, add_checker
 
@@ -42,6 +43,8 @@ def _add_statistics(evidence: Evidence, results: Results) -> None:
             jobs.append(Job(spec.name, judge, is_builtin_check(checker, spec, request)))
     for name, verdict in run_jobs(jobs, min(request.budget.timeout_s, INFORM_LIMIT_S), request.budget.memory_mb).items():
         add_checker(results, name, Verdict(True, facts=verdict.facts, at_end=verdict.at_end))
+        if verdict.spans.get(STALE_READ):
+            case.history.shared[STALE_READ] = verdict.spans[STALE_READ]
 
 
 def _add_user_words(evidence: Evidence, results: Results) -> None:

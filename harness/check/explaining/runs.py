@@ -36,8 +36,8 @@ from splitbrain.harness.check.restarts.left_down import add_left_down
 from splitbrain.harness.check.restarts.stays_down import explain_reboots
 from splitbrain.harness.check.restarts.while_away import explain_restarts_meanwhile
 from splitbrain.harness.check.safeguards.doubtful_replies import describe_doubtful_replies
-from splitbrain.harness.check.timeline.scenes import count_in_rows
-from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES
+from splitbrain.harness.check.timeline.scenes import add_stale_reads, count_in_rows
+from splitbrain.harness.core.verdicts.fault_costs import MEASURED_TYPES, NONLINEARIZABLE, STALE_READ
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.results import Results
 
@@ -57,7 +57,10 @@ def _add_causes(evidence: Evidence, results: Results) -> None:
 def _add_costs(evidence: Evidence, results: Results) -> None:
     add_fault_costs(evidence.case, results)
     sightings = evidence.case.history.shared.pop(SIGHTINGS, ())
+    stale_spans = evidence.case.history.shared.pop(STALE_READ, ())
     if results.tested.get("scheduled") and results.availability:
+        if results.valid is False and NONLINEARIZABLE in results.broken:
+            sightings = add_stale_reads(sightings, stale_spans, evidence.case.timeline)
         has_losses = any(row.lost for row in results.availability)
         counted = MEASURED_TYPES | ({"lost-write"} if has_losses else set())
         count_in_rows((each for each in sightings if each.type not in counted), results.availability)

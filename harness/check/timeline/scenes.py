@@ -11,7 +11,7 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, get_line_
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.timeline.windows import select_candidates
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
+from splitbrain.harness.core.verdicts.fault_costs import NO_FAULT, NO_FAULT_OCCASION, NONLINEARIZABLE, FaultCost
 from splitbrain.harness.core.verdicts.verdict import Scene
 
 
@@ -22,6 +22,7 @@ class Sighting(NamedTuple):
     first: int
     wrong: Op
     candidates: Sequence[FaultInterval]
+    is_stale_read: bool = False  # of a register
 
 
 def sight(type_: str, first: int, last: int, timeline: Timeline) -> Sighting:
@@ -29,6 +30,13 @@ def sight(type_: str, first: int, last: int, timeline: Timeline) -> Sighting:
     begun, wrong = timeline.history.ops[first], timeline.history.ops[last]
     nodes = {node for node in (begun.node, wrong.node) if node}
     return Sighting(type_, first, wrong, [each.fault for each in select_candidates(timeline.suspects, begun.time, wrong.time, nodes)])
+
+
+def add_stale_reads(examples: Iterable[Sighting], spans: Sequence[tuple[int, int]], timeline: Timeline) -> list[Sighting]:
+    """Return a sighting for each stale read of registers, and the other examples. The checker of linearizability keeps only a few."""
+    completions = {last for _, last in spans}
+    others = [each for each in examples if each.type != NONLINEARIZABLE or each.wrong.index not in completions]
+    return [*(sight(NONLINEARIZABLE, first, last, timeline)._replace(is_stale_read=True) for first, last in spans), *others]
 
 
 def describe_scene(wrong: Op, nodes: Collection[str], timeline: Timeline) -> Scene:
@@ -53,15 +61,18 @@ def count_in_rows(sightings: Iterable[Sighting], rows: list[FaultCost]) -> None:
         none_lost = None if rows[0].lost is None else 0
         rows.insert(0, FaultCost(NO_FAULT, [], 0.0, rows[0].from_s, occasion=NO_FAULT_OCCASION, lost=none_lost))
     counts = [Counter[str]() for _ in rows]
+    stale_reads = Counter[int]()
     for sighting in sightings:
         begun = [position for position, row in enumerate(rows) if row.from_s <= sighting.wrong.time / 1e9] or [0]
         row_of = {injection: position for position in begun for injection in rows[position].ops}  # of a rolling restart, the latest turn
         effective = [fault for fault in sighting.candidates if not has_done_nothing(fault) and fault.invoked in row_of]
         likeliest, *others = dict.fromkeys(row_of[fault.invoked] for fault in effective) or begun[-1:]
         counts[likeliest][sighting.type] += 1
+        stale_reads[likeliest] += sighting.is_stale_read
         for position in others:
             rows[position].maybe_violations += 1
-    for row, count in zip(rows, counts, strict=True):
+    for position, (row, count) in enumerate(zip(rows, counts, strict=True)):
         row.violations = dict(count.most_common())
+        row.stale_reads = stale_reads[position] if stale_reads.total() else None
     if is_first_row_added and not rows[0].violations:
         del rows[0]

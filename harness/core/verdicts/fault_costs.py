@@ -12,6 +12,7 @@ MEASURED_TYPES = frozenset({"outage-too-long", "majority-outage", "latency-too-h
 # The violations of which every occurrence is counted. Of any other type, one may stand for many at other times: checkers count one cycle
 # for each strongly connected component, one violation for each key or session, or one for all reads that miss an element.
 FULLY_COUNTED_TYPES = MEASURED_TYPES | {"lost-write", "unexpected-exit"}
+STALE_READ, NONLINEARIZABLE = "stale-read", "nonlinearizable"
 ACCEPTING_LIMIT = "accepting-max-loss"  # a fact of the availability checker: the --max-loss with which the run's losses would pass
 
 
@@ -94,6 +95,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     untested        why its only fault tested nothing, such as a partition that blocked no packet
     violations      type -> how many arose under it; of some types, only those that were kept as examples
     maybe_violations  how many that are counted in other rows it may have caused
+    stale_reads     how many of its violations are stale reads of registers, all of which are counted; absent if the model allows them
     """
 
     fault: str
@@ -134,6 +136,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     untested: str = ""
     violations: dict[str, int] = {}
     maybe_violations: int = 0
+    stale_reads: int | None = None
 
 
 class Burst(msgspec.Struct):

@@ -117,7 +117,7 @@ def describe_cells(cells: Sequence[str]) -> str:
     titled = dict(zip(HEADING[1:], figures, strict=False))
     if titled["anomalies"] in (NO_ANOMALY, READS_UNTESTED):
         del titled["anomalies"]
-    shown = [f"{title}: {cell}" for title, cell in titled.items() if cell != NOT_TIMED]
+    shown = [f"{title}: {cell}" for title, cell in titled.items() if cell and cell != NOT_TIMED]
     return f"{verdict} ({'; '.join(shown)})"
 
 

@@ -77,10 +77,13 @@ def _lay_out(tables: Tables, width: int) -> list[str]:
 
 
 def _align(tables: Tables, width: int, gap: str, has_anomaly_column: bool) -> list[str]:
-    """Return the lines, or none if the table cannot be that narrow."""
+    """Return the lines, or none if the table cannot be that narrow. A column of empty cells is left out."""
+    all_cells = [row.cells for _, rows in tables for row in rows if row.cells]
+    left_out = {place for place, column in enumerate(zip(*all_cells, strict=True)) if not any(column)}
+    left_out |= set() if has_anomaly_column else {ANOMALIES}
 
     def select(first: str, cells: Sequence[str]) -> list[str]:
-        return [first, *(cell for place, cell in enumerate(cells) if has_anomaly_column or place != ANOMALIES)]
+        return [first, *(cell for place, cell in enumerate(cells) if place not in left_out)]
 
     indent = "  " if len(tables) > 1 else ""
     heading = select(HEADING[0], HEADING[1:])

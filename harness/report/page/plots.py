@@ -308,8 +308,8 @@ def _plot_reactions(run: RunData, time_axis: Range1d) -> Iterator[Any]:
 def _locate_anomaly(anomaly: Anomaly, calls: Calls) -> float:
     """Return where an anomaly's marker goes. Nodes report before the first operation and after the last, where the axis ends."""
     period = get_period(anomaly)
-    if period is None:
-        return float(calls.at[anomaly.ops].max())
+    if period is None:  # a witness may go on to a final read, long after the violation has shown
+        return anomaly.scene.at_s if anomaly.scene is not None else float(calls.at[anomaly.ops].max())
     return float(min(max(period[1] / 1e9, calls.start), calls.stop))
 
 

@@ -1,10 +1,14 @@
 """The verdict of a schedule: a row for each fault under its name, and an anomaly with its nodes, its time and its fault."""
 
 import re
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.report.fault_costs import list_cost_rows
+from splitbrain.harness.report.page.plots import _locate_anomaly
 from splitbrain.harness.report.schedule_table import list_schedule_rows
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
 
@@ -151,6 +155,8 @@ def assert_no_row_is_cleared(verdict):
     for name, cell in verdicts.items():
         assert anomalies[name].startswith("at least" if cell == "invalid" else "unknown")
         assert cell.startswith(("invalid", "unknown"))
+    heading, *rows = list_cost_rows(verdict.results)
+    assert all(row[heading.index("violations")].startswith(("at least", "unknown")) for row in rows)
 
 
 def test_one_cycle_that_stands_for_stale_reads_in_all_rows_clears_none(tmp_path):
@@ -173,7 +179,39 @@ def test_one_key_that_is_stale_in_all_rows_clears_none(tmp_path):
         run.add_call(at + 0.1, at + 0.11, 1, "read", None, "n1", result=1)
     verdict = sb.check(run.store_as("register", tmp_path / "run", schedule="faults.toml", consistency="linearizable"))
     assert verdict.results.counts["nonlinearizable"] == 1
-    assert_no_row_is_cleared(verdict)
+    assert sum(row.stale_reads for row in verdict.results.availability) == 145
+    verdicts = list_cells(verdict, "verdict")
+    assert verdicts["before the first fault"] == "invalid" and "valid" not in verdicts.values()
+
+
+def check_two_cuts(folder, stale_at):
+    """Check a run of registers, in which one more key is written and read at each of these times, and all are read at the end."""
+    run = SimulatedRun().inject("partition", 5, 8, name="first", **isolate("n1"))
+    run.inject("partition", 11, 14, name="second", **isolate("n3")).inject("clock", 18, 20, nodes=["n2"], name="skew")
+    times = [1.0, *stale_at]
+    for key, at in enumerate(times):
+        run.add_call(at, at + 0.01, 0, "write", {"key": key, "value": 1}, "n2")
+        asked, seen = ({"key": key, "value": value} for value in (None, None if key else 1))
+        run.add_call(at + 0.02, at + 0.03, 1, "read", asked, "n1" if at < 9 else "n3", result=seen)
+        for process, node in enumerate(NODES, 2):
+            run.add_call(33.1 + key / 50, 33.11 + key / 50, process, "read", asked, node, result={"key": key, "value": 1})
+    return sb.check(run.store_as("register", folder / "run", schedule="faults.toml", consistency="linearizable"))
+
+
+def test_all_stale_reads_of_registers_are_counted_and_marked_where_they_happened(tmp_path):
+    stale_at = [*(5.5 + number / 10 for number in range(21)), *(11.5 + number / 4 for number in range(9))]  # more than the examples
+    verdict = check_two_cuts(tmp_path, stale_at)
+    assert list_cells(verdict, "anomalies") == {"first": "21 stale reads", "second": "9 stale reads", "skew": "no stale read"}
+    assert list_cells(verdict, "verdict") == {"first": "invalid", "second": "invalid", "skew": "unknown"}
+    heading, *rows = list_cost_rows(verdict.results)
+    assert [row[heading.index("violations")] for row in rows] == ["21", "9", "-"]
+    late = SimpleNamespace(at=np.full(10_000, 33.5))
+    assert all(5.5 < _locate_anomaly(anomaly, late) < 14 for anomaly in verdict.results.anomalies)
+
+
+def test_a_table_of_registers_has_no_column_of_lost_writes(tmp_path):
+    verdict = check_two_cuts(tmp_path, [])
+    assert verdict.results.at_end and "anomalies" in str(verdict) and "lost writes" not in str(verdict)
 
 
 def test_the_cause_is_that_of_the_example_shown(tmp_path):
