@@ -15,6 +15,7 @@ from xml.etree import ElementTree
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.secrets.masking import mask_distinctive
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.private_folders import create_private_file
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.outline import ReportedCase
 from splitbrain.harness.report.summary import format_labelled
@@ -42,6 +43,7 @@ def write_junit(path: Path, timed_results: Sequence[tuple[Results, float]], name
     root = ElementTree.Element("testsuites", counts)
     root.append(suite)
     try:
+        create_private_file(path)  # it quotes the nodes' logs
         path.write_bytes(ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n")
     except OSError as error:
         raise UsageError(

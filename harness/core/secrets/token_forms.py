@@ -18,7 +18,7 @@ AMBIGUOUS_ENDINGS = frozenset({"key", "sig", "signature", "code", "appid", "jwt"
 _SHAPES = (
     r"eyJ[\w-]{10,}\.[\w-]{2,}\.[\w-]{10,}(?:\.[\w-]+){0,2}",  # JSON Web Token
     r"(?:AKIA|ASIA)[A-Z2-7]{16}\b",  # AWS
-    r"AIza[\w-]{35}|ya29\.[\w-]{20,}|GOCSPX-[\w-]{28}",  # Google
+    r"AIzaSy[\w-]{33}(?![\w+/])|ya29\.[\w-]{20,}|GOCSPX-[\w-]{28}",  # Google
     r"gh[pousr]_\w{36,}|github_pat_\w{36,}|gl(?:pat|ptt|rt|dt)-[\w-]{20,}(?:\.\w+){0,2}",  # GitHub, GitLab
     r"x(?:ox[abeprs]|app)-\d[\w-]{20,}",  # Slack
     r"[sr]k_(?:live|test)_\w{20,}|whsec_[\w+/=]{24,}",  # Stripe
@@ -35,8 +35,8 @@ _TOKEN = re.compile(rf"{_START}(?:{'|'.join(_SHAPES)}|{_WEBHOOK}|(?<=://)(?P<use
 # Each of those has 20 characters of a word in a row. Finding such a run in translated bytes is 20 times as fast as the pattern.
 _WORD_BYTES = bytes(ord("w") if chr(byte) in f"{string.ascii_letters}{string.digits}_.-" else ord(" ") for byte in range(256))
 _LONG_WORD = b"w" * 20
-# Go's JSON has \u0026 for an ampersand. A sentence or a bracket may end after the value.
-_PARAMETER = re.compile(r"""(?:\?|&(?:amp;)?|\\u0026)(?P<name>[\w.-]{1,60})=(?P<value>[^\s&?#"'`<>\\]*[^\s&?#"'`<>\\.,;:)\]}])""")
+# Go's JSON has \u0026 for an ampersand. A sentence or a bracket may end after the value, and {env.NAME} is none.
+_PARAMETER = re.compile(r"""(?:\?|&(?:amp;)?|\\u0026)(?P<name>[\w.-]{1,60})=(?![{\[])(?P<value>[^\s&?#"'`<>\\]*[^\s&?#"'`<>\\.,;:)\]}])""")
 _RUN = re.compile(r"[A-Za-z\d]{8,}")
 _WORDS_OR_NUMBER = re.compile(r"[a-z]{,19}|[a-z]*(?:[A-Z][a-z]{2,})+|\d{,19}")
 

@@ -1,4 +1,4 @@
-"""Creates the folders for runs, which hold logs and data of the user's system. Only their owner can read them, and git ignores them."""
+"""Creates folders and files for logs and data of the user's system. Only their owner can read them, and git ignores the folders."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
-PRIVATE_MODE = 0o700
+PRIVATE_MODE, PRIVATE_FILE_MODE = 0o700, 0o600
 
 
 def create_private_folder(folder: Path) -> None:
@@ -19,9 +19,20 @@ def create_private_folder(folder: Path) -> None:
     owner = _find_user_behind_root(folder)
     folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     hide_from_git(folder)
+    _hand_over(folder, owner)
+
+
+def create_private_file(path: Path) -> None:
+    """Create an empty private file. One that exists is left as it is, since it may be a device or shared. Raise OSError if that fails."""
+    with contextlib.suppress(FileExistsError):
+        path.touch(PRIVATE_FILE_MODE, exist_ok=False)
+        _hand_over(path, _find_user_behind_root(path))
+
+
+def _hand_over(path: Path, owner: tuple[int, int] | None) -> None:
     if owner is not None:
         with contextlib.suppress(OSError):  # some file systems have no owners
-            os.chown(folder, *owner, follow_symlinks=False)
+            os.chown(path, *owner, follow_symlinks=False)
 
 
 def create_in_store(folder: Path) -> None:

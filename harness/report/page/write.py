@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     import jinja2
 
 PAGE_FILE = "report.html"
-PAGE_MARK = '<meta name="generator" content="Splitbrain report 5">'  # a stored page with another number is written again
+PAGE_MARK = '<meta name="generator" content="Splitbrain report 6">'  # a stored page with another number is written again
 MAX_NARROW_PICTURE_PX = 470  # a picture up to this width leaves room for the cause and the next steps beside it
 CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
