@@ -80,7 +80,7 @@ def test_the_path_of_a_webhook_is_masked():
     [
         "GET /v2/keys?key=58bd2a-k3&wait=true",
         "GET /kv?key=user:42:profile&sort_key=created_at&code=404&key=shippingAddress&key=1736500000000",
-        "GET /orders?id=3f2b8c1e9a7d4f60b5e2&token_type=bearer&max_tokens=100&token=$TOKEN&password={env.SHOP_PASSWORD}",
+        "GET /orders?id=3f2b8c1e9a7d4f60b5e2&token_type=bearer&max_tokens=100&token=$TOKEN&api_key={env.SHOP_KEY}",
         "Failover auth granted to 07c37dfeb235213a872192d90877d0cd55635b91 for epoch 3",
         "postgres://a_rather_long_user_name_of_ours@db/shop",
         f"task-{make_up(40)} disk_test_{make_up(24)} sealed:hf_{make_up(40)}",
