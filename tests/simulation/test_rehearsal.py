@@ -36,12 +36,12 @@ def written(monkeypatch):
     """By a fix's action: the switches that the override really sets for it, and what applying it does to old data."""
     written = {SYNC: {"syncs": True}, WAIT: {"waits_for_replicas": True}}
 
-    def make_draft(_folder, _project, _storage, fixes):
+    def make_draft(_folder, _project, _storage, fixes, _is_stack):
         switches = {name: value for fix in fixes for name, value in written[fix.action].items()}
         effect = switches.pop(EFFECT_KEY, KEEPS)
         return Draft(json.dumps({EFFECT_KEY: effect, STORE_KEY: switches}), [], [], "")
 
-    monkeypatch.setattr(writing, "Project", lambda source, _: SimpleNamespace(source=source))
+    monkeypatch.setattr(writing, "Project", lambda source, *_: SimpleNamespace(source=source))
     monkeypatch.setattr(writing, "_edit", lambda fix, _: EditedFix(fix.action, Change(), []))
     monkeypatch.setattr(writing, "make_draft", make_draft)
     return written

@@ -68,8 +68,11 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     file: str = ""
 
 
-def format_steps(steps: Sequence[Step], compose: Sequence[str]) -> list[str]:
-    """Return the lines of a shell command that ends at the first step that fails. `compose` are the first words of a Compose command."""
+def format_steps(steps: Sequence[Step], compose: Sequence[str], preparation: Sequence[str] = ()) -> list[str]:
+    """Return the lines of a shell command that ends at the first step that fails. `compose` are the first words of a Compose command.
+
+    The commands of `preparation` precede the first step that changes anything.
+    """
     if not steps:
         return []
     scripts = dict.fromkeys(argument for step in steps for argument in step.arguments if "\n" in argument)
@@ -79,6 +82,9 @@ def format_steps(steps: Sequence[Step], compose: Sequence[str]) -> list[str]:
         commands.append(FIND_CONTAINER)
     commands += [f"{name}={shlex.quote(script)}" for script, name in names.items()]
     for number, step in enumerate(steps, 1):
+        if step.kind != "confirm":
+            commands += preparation
+            preparation = ()
         # Not a comment: an interactive zsh would run that as a command, and then each step whether or not the last has failed.
         heading = f"{number}. {' '.join(step.says.split())}."
         command = _format_command(step, names)

@@ -186,7 +186,7 @@ def _advise_on_finding(finding: ToldFinding, results: Results) -> str:
         where = "your clients" if all(fix.client for fix in fixes) else "your project"
         return f"make {'this fix' if len(fixes) == 1 else 'these fixes'} in {where}, and run the test again"
     advice = f"try {results.path}/{override.file} on a copy, and then apply it"
-    if override.steps:
+    if override.list_step_lines():
         advice += " by the steps in its comments"
     if override.cautions:
         advice += f"; first read the {'caution' if len(override.cautions) == 1 else 'cautions'} at its top"

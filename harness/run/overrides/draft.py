@@ -22,6 +22,7 @@ from splitbrain.harness.core.records.restarts import RESTART_PROGRAM
 from splitbrain.harness.core.secrets.masking import MASK
 from splitbrain.harness.core.verdicts.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
 from splitbrain.harness.core.verdicts.fixes import Change
+from splitbrain.harness.run.overrides.adoption import find_habit, list_adoption_commands
 from splitbrain.harness.run.overrides.comparison import compare_projects
 from splitbrain.harness.run.overrides.definitions import ComposeFiles
 from splitbrain.harness.run.overrides.documents import read_documents
@@ -32,15 +33,16 @@ from splitbrain.harness.run.overrides.project import Project
 from splitbrain.harness.run.overrides.replacement import check_scale
 from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
 from splitbrain.harness.run.overrides.services import Service, make_digest, name_config, read_service
-from splitbrain.harness.run.overrides.steps import Applied, list_steps
+from splitbrain.harness.run.overrides.steps import UP, Applied, list_steps
 from splitbrain.harness.run.overrides.volumes import mount_volumes
 from splitbrain.harness.run.overrides.writers import find_writer
 
 OVERRIDE_FILE = "fix.yaml"
-HEADER = "A Compose override: name it after the project's own files."
+HEADER = "A Compose override, which follows the project's own files."
 LOCKED = f"Compose refuses {OVERRIDE_FILE} until you have run its steps, which prepare a running project for the new containers"
 STEPS_HEADER = "To apply it to a running project, run this in the folder where you ran Splitbrain. It runs the steps below."
-UNLOCK_HEADER = "Only where the project has no containers and no data yet, this and a plain `up` are enough:"
+UNLOCK_HEADER = "Where the project has no containers and no data yet, the steps end early. Only there, go on with this and your usual `up`:"
+FOR_STACK = "move these settings into your stack file, since each `docker stack deploy` without them takes the fix away again"
 
 
 class Edit(NamedTuple):
@@ -78,7 +80,7 @@ class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
         return True
 
 
-def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence[EditedFix]) -> Draft:
+def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence[EditedFix], is_stack: bool) -> Draft:
     """Return the override with all these fixes, for a file in this folder. Raise Unwritable unless it does just what they intend."""
     services = _edit_services(project, storage, [edit for fix in fixes for edit in fix.edits])
     if project.name:  # a copy was started from the files
@@ -94,7 +96,9 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     steps = list_steps(changes, replaced, storage, lock.step)
     if any(MASK in step.folder for step in steps):
         raise Unwritable("the path of a data folder has a secret in it, which the file would repeat")
-    cautions = [step.says for step in steps if step.kind == "confirm"]
+    if steps and is_stack:  # Swarm would neither run them nor heed their lock
+        raise Unwritable("it must be applied in steps that keep the data, and Splitbrain writes those only for Compose")
+    cautions = [FOR_STACK] if is_stack else [step.says for step in steps if step.kind == "confirm"]
     if lock.step in steps:
         cautions.insert(0, LOCKED)
         for service in services.values():
@@ -104,16 +108,15 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     comments = [HEADER, *(f"Caution: {caution}." for caution in cautions)]
     comments += [f"Fix: {action}." for action in dict.fromkeys(fix.action for fix in fixes)]
     comments.append(f"It recreates the containers of {', '.join(recreated)}.")
-    compose = project.list_words(folder / OVERRIDE_FILE)
-    steps_command = format_steps_call(os.path.relpath(folder / OVERRIDE_FILE)) if steps else ""
-    if steps:
+    file = folder / OVERRIDE_FILE
+    steps_command = "" if is_stack else format_steps_call(os.path.relpath(file))
+    if steps_command:
         comments += [STEPS_HEADER, f"  {steps_command}"]
     if lock.step in steps:
-        comments += [UNLOCK_HEADER, f"  {format_unlock(lock.step, compose)}"]
+        comments += [UNLOCK_HEADER, f"  {format_unlock(lock.step, project.list_words([*project.source.files, str(file)]))}"]
     header = "".join(f"# {' '.join(comment.splitlines())}\n" for comment in comments)
-    script = "".join(f"{STEPS_PREFIX}{line}\n" for line in format_steps(steps, compose))
-    text = header + _format_document(project, services) + script + _format_stored_steps(steps)
     with _explain_errors("the project"):
+        text = header + _format_document(project, services) + ("" if is_stack else _format_script(project, file, steps))
         compare_projects(project.model, project.resolve_with(text), list(services.values()))
     return Draft(text, cautions, steps, steps_command)
 
@@ -183,6 +186,13 @@ def _format_document(project: Project, services: Mapping[str, Service]) -> str:
     configs = {name_config(text): {"content": escape_dollars(text)} for service in services.values() for text in service.configs.values()}
     document |= {section: keys for section, keys in (("volumes", volumes), ("configs", configs)) if keys}
     return str(yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=math.inf, allow_unicode=True))
+
+
+def _format_script(project: Project, file: Path, steps: Sequence[Step]) -> str:
+    """Return the end of the override: its steps as a script in comments, and then as data."""
+    habit = find_habit(project)
+    lines = format_steps(steps or [UP], habit.list_words(project), list_adoption_commands(project, habit, file))
+    return "".join(f"{STEPS_PREFIX}{line}\n" for line in lines) + habit.format() + _format_stored_steps(steps)
 
 
 def _format_stored_steps(steps: Sequence[Step]) -> str:

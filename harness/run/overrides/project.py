@@ -23,10 +23,13 @@ from splitbrain.harness.run.overrides.errors import Unwritable
 
 
 class Project:
-    """The files of a project. `name` is that of a running one, which need not follow from them."""
+    """The files of a project. `name` is that of a running one, which need not follow from them.
 
-    def __init__(self, source: CopySource, name: str = "") -> None:
-        self.source, self.name = source, name
+    With `has_listed_files`, the user has named each file, as with `-f`.
+    """
+
+    def __init__(self, source: CopySource, name: str = "", has_listed_files: bool = False) -> None:
+        self.source, self.name, self.has_listed_files = source, name, has_listed_files
 
     @property
     def default_name(self) -> str:
@@ -77,10 +80,10 @@ class Project:
             raise Unwritable(f"Compose cannot expand the path {path}")
         return unescape_dollars(yaml.safe_load(completed.stdout)["services"]["question"]["labels"]["path"][1:])
 
-    def list_words(self, override: Path) -> list[str]:
-        """Return the words with which a Compose command for the project and the override begins, in the current folder."""
+    def list_words(self, files: Sequence[str]) -> list[str]:
+        """Return the words with which a Compose command for the project begins, in the current folder, if it names these files."""
         options = [("-p", self.name)] if self.name else []
-        options += [("-f", os.path.relpath(file)) for file in (*self.source.files, str(override))]
+        options += [("-f", os.path.relpath(file)) for file in files]
         options += [("--profile", name) for name in self.source.profiles]
         options += [("--env-file", os.path.relpath(file)) for file in self.source.env_files]
         if self.source.project_directory:

@@ -13,7 +13,7 @@ from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, de
 from splitbrain.harness.run.overrides.services import Service
 from splitbrain.harness.run.overrides.writers import FixWriter, find_writer, list_writers
 
-UP = Step("up", "Start the project. From now on, name the override in each Compose command, or move its settings into your own file")
+UP = Step("up", "Start the project")
 
 
 class Applied(NamedTuple):

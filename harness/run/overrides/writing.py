@@ -65,10 +65,10 @@ def write_override(
         try:
             if project is None:
                 copy_plan = _plan_copy(plan, events)
-                project = Project(copy_plan.copy_source, plan.compose)
+                project = Project(copy_plan.copy_source, plan.compose, bool(plan.compose_files) and not plan.named_path)
             edited = _edit(fix, events)
             _check_harm(fix, edited, parts, runs, written)
-            draft = _check_steps(make_draft(folder, project, storage, [*written, edited]), events)
+            draft = make_draft(folder, project, storage, [*written, edited], _is_stack(events))
         except Unwritable as error:
             override.unapplied[fix.action] = str(error)
         else:
@@ -88,11 +88,8 @@ def write_override(
     return override
 
 
-def _check_steps(draft: Draft, events: Events) -> Draft:
-    """Return the draft. Raise Unwritable if it is a stack's and has steps, since Swarm would neither run those nor heed their lock."""
-    if draft.steps and any(event.layout.tasks for event in events.select(HostsAssumed)):
-        raise Unwritable("it must be applied in steps that keep the data, and Splitbrain writes those only for Compose")
-    return draft
+def _is_stack(events: Events) -> bool:
+    return any(event.layout.tasks for event in events.select(HostsAssumed))
 
 
 def _is_policy(change: Change | None) -> bool:
@@ -182,7 +179,7 @@ def _store(folder: Path, project: Project, draft: Draft, override: Override) -> 
         replace_file(folder / OVERRIDE_FILE, draft.text)
     except OSError as error:
         return Override(unapplied=override.unapplied | dict.fromkeys(override.applied, f"{OVERRIDE_FILE} could not be written: {error}"))
-    compose = project.list_words(folder / OVERRIDE_FILE) if draft.steps else []
+    compose = project.list_words([*project.source.files, str(folder / OVERRIDE_FILE)]) if draft.steps else []
     return msgspec.structs.replace(
         override, file=OVERRIDE_FILE, cautions=draft.cautions, steps=draft.steps, compose=compose, steps_command=draft.steps_command
     )

@@ -28,7 +28,8 @@ def make_part(change=SYNC, launch=OFFICIAL, services=("db", "db"), folder="run",
 
 
 def write(part, *more_files):
-    return write_override(Path(part.path), Plan("", compose_files=list(map(os.path.abspath, ["compose.yaml", *more_files]))), [part])
+    files = list(map(os.path.abspath, ["compose.yaml", *more_files]))
+    return write_override(Path(part.path), Plan("", compose_files=files, named_path=os.getcwd()), [part])
 
 
 def read_fix(folder="run"):

@@ -56,12 +56,10 @@ class OwnedProject:
                 run("docker", "volume", "rm", "--force", *self._volumes)
 
     def follow_steps(self):
-        """Give a shell the printed steps. If there are none, the manual says that `up` is enough."""
+        """Give a shell the printed steps, and then run the usual `up`."""
         self._note_volumes()
-        if steps := PRINTED_STEPS.search(self.printed):
-            print(run("sh", "-c", steps[1]))
-        else:
-            run(*Compose().program, "-f", "compose.yaml", "-f", "store/latest/fix.yaml", "up", "-d")
+        print(run("sh", "-c", PRINTED_STEPS.search(self.printed)[1]))
+        run(*Compose().program, "up", "-d")
 
     def find_address(self, service):
         (container,) = self.inspect(f"--filter=label=com.docker.compose.service={service}")

@@ -82,10 +82,11 @@ def test_data_in_any_volume_needs_no_steps(storage):
     "storage", [{"tmpfs": ["/data"]}, {"containers": 2}, {"mounts": ["/data/redis.conf"]}, {"folder": "/"}, {"cache": 'save ""'}]
 )
 def test_data_that_no_step_keeps_stops_the_steps_until_the_user_has_saved_it(monkeypatch, storage):
-    install(monkeypatch, "docker", 'echo "$*" >> calls')
+    install(monkeypatch, "docker", 'echo "$*" >> calls; echo services:')
     command = write(make_stored_part(**storage)).steps_command
     assert is_locked()
     assert subprocess.run(["sh", "-c", command], timeout=20).returncode and not Path("calls").exists()
+    assert not Path("compose.override.yaml").exists()
     subprocess.run(["sh", "-c", command], env=os.environ | {CONFIRMATION: "yes"}, check=True, timeout=20)
     assert Path("calls").read_text().endswith(" up -d\n")
 
@@ -301,7 +302,7 @@ def test_no_override_is_offered_whose_up_would_scale_a_running_service_down(serv
 @pytest.fixture(params=[["sh"], ["bash", "--norc", "--noediting", "+O", "interactive_comments", "-i"]], ids=["script", "no-comments"])
 def paste_steps(request, monkeypatch):
     """Return a function that gives a shell the steps. `docker cp` prints its `content`, and exits with its `code`."""
-    install(monkeypatch, "docker", 'echo "$*" >> calls; case $* in cp*) echo "$CONTENT"; exit $CODE ;; *"ps -a"*) echo id ;; esac')
+    install(monkeypatch, "docker", 'echo "$*" >> calls; case $* in cp*) echo "$CONTENT"; exit $CODE ;; *"ps -a"*|*config) echo id ;; esac')
     override = write(make_stored_part())
     script = "\n".join([*format_steps(override.steps, override.compose), ""])
 
@@ -374,13 +375,21 @@ def test_an_existing_kafka_cluster_gets_its_minimum(protocol, has_step):
     assert [step.services for step in override.steps if " ".join(step.arguments).endswith(command)] == ([("db",)] if has_step else [])
 
 
-def test_a_stack_gets_no_fix_whose_steps_and_lock_swarm_would_ignore():
-    part = make_stored_part(added="/data")
+def write_for_stack(part):
     hosts = {"time": 0, "event": "hosts", "layout": {"tasks": [{"container": "db", "placement": {"service": "db"}, "storage": "new"}]}}
     with Path(part.path, "events.jsonl").open("a") as events:
         print(json.dumps(hosts), file=events)
-    override = write(part)
+    return write(part)
+
+
+def test_a_stack_gets_no_fix_whose_steps_and_lock_swarm_would_ignore():
+    override = write_for_stack(make_stored_part(added="/data"))
     assert (override.file, list(override.unapplied)) == ("", ["Fix it"])
+
+
+def test_the_fix_of_a_stack_has_a_caution_in_place_of_commands_of_compose():
+    override = write_for_stack(make_stored_part(mounts=["/data"]))
+    assert override.file and not override.list_step_lines() and "stack file" in override.cautions[0]
 
 
 def test_a_fix_for_tasks_with_their_own_data_is_left_out():

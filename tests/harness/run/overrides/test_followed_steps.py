@@ -30,6 +30,7 @@ fi
 shift
 while [ "$1" = -f ]; do shift 2; done
 command=$1; shift
+[ "$command" != config ] || { echo services:; exit; }
 [ "$command" != exec ] || { echo "$*" | head -n 1 >> executed; exit; }
 options=" "
 while [ "${1#-}" != "$1" ]; do options="$options$1 "; shift; done

@@ -53,8 +53,11 @@ def test_a_plain_up_is_refused_and_the_steps_keep_the_keys_of_redis(tmp_path, mo
         run(*override.compose, "ps")
         assert ask("get", "basket") == "full"
         run("sh", "-c", override.steps_command)
-        assert ask("get", "basket") == "full"
-        assert ask("config", "get", "appendfsync").split() == ["appendfsync", "always"]
+        for earlier in ("ps", "down"):
+            run(*compose, earlier)
+            run(*compose, "up", "-d")
+            assert ask("get", "basket") == "full"
+            assert ask("config", "get", "appendfsync").split() == ["appendfsync", "always"]
     finally:
         run(*override.compose, "down", "--volumes", "--timeout=1")
         locks = run("docker", "volume", "ls", "-q", f"--filter=name={os.environ['COMPOSE_PROJECT_NAME']}_").split()
