@@ -117,12 +117,14 @@ class Proof(msgspec.Struct, omit_defaults=True):
                   is; "harms"; "unproven" if its rows were played and show nothing either way; or "not tried"
     says          the evidence, or why there is none, in a sentence for each group of rows
     is_withdrawn  it has been taken out of the file, and of the command that tries it
+    not_replayed  if it is cured, wholly or partly: the rows that had passed and were not judged again with it, so it might break them
     """
 
     action: str
     outcome: Outcome
     says: list[str] = []
     is_withdrawn: bool = False
+    not_replayed: list[str] = []
 
 
 class Rehearsal(msgspec.Struct, omit_defaults=True):
@@ -151,9 +153,9 @@ class Override(msgspec.Struct, omit_defaults=True):
     unapplied  the `action` of each other fix -> why it is not in the file
     cautions   what needs care when it is applied to existing data
     steps      the commands that apply it to a project with data; none if a plain `up` does
-    compose    with `steps`: the words with which their Compose commands begin
+    compose    with `steps`: the words with which a Compose command for the project and this file begins
     costs      the `action` of each fix -> its `cost`
-    steps_command  the shell command that runs `steps`, which it reads from the file
+    steps_command  the shell command that makes the file a part of the project, and runs `steps` or `up`; "" for a stack
     rehearsal  whether each fix has worked; null if the run has not looked into that
     """
 

@@ -70,19 +70,28 @@ def list_claims(rows: Sequence[SeenRow]) -> list[Claim]:
     return chosen
 
 
-def prove(action: str, claims: Sequence[Claim], trial: Trial, tried: Collection[str], names_services: bool) -> Proof:
-    """Return what a trial with the fixes `tried`, which has done no harm, shows about the claims of one of them."""
+def prove(
+    action: str, claims: Sequence[Claim], trial: Trial, tried: Collection[str], before: Sequence[SeenRow], names_services: bool
+) -> Proof:
+    """Return what a trial with the fixes `tried`, which has done no harm, shows about the claims of one. `before` are the rows without."""
+
+    def name(seen: SeenRow) -> str:
+        return f"{seen.row.failure} in {seen.row.service}" if names_services else seen.row.failure
+
     rows_by_finding: dict[tuple[Effect, str], list[str]] = {}
     for claim in claims:
         tries = [_judge(claim, after, tried) for after in trial.select(claim.seen.name)]
         finding = min(tries, default=(Effect.NOT_PLAYED, f"not played, since {trial.explain_absence(claim.seen.name)}"))
-        row = claim.seen.row
-        rows_by_finding.setdefault(finding, []).append(f"{row.failure} in {row.service}" if names_services else row.failure)
+        rows_by_finding.setdefault(finding, []).append(name(claim.seen))
     says = [f"{', '.join(dict.fromkeys(rows))}: {sentence}" for (_, sentence), rows in sorted(rows_by_finding.items())]
     effects = {effect for effect, _ in rows_by_finding}
     outcome = _name_outcome(effects)
     has_failed = Effect.CAUSE_REMAINS in effects or effects == {Effect.SYMPTOM_REMAINS}
-    return Proof(action, outcome, says or [NO_ROW], is_withdrawn=outcome == "not cured" and has_failed)
+    proof = Proof(action, outcome, says or [NO_ROW], is_withdrawn=outcome == "not cured" and has_failed)
+    if Effect.CURED in effects:
+        passed_again = {after.name for after in trial.rows if after.row.valid is True}
+        proof.not_replayed = list(dict.fromkeys(name(seen) for seen in before if seen.row.valid is True and seen.name not in passed_again))
+    return proof
 
 
 def _name_outcome(effects: Collection[Effect]) -> Outcome:

@@ -110,7 +110,7 @@ class _Rehearser:
         names_services = len(self._logbook.record.services) > 1
         for action in actions:
             claims = [claim for claim in self._claims if claim.fix.action == action]
-            self._proofs[action] = prove(action, claims, trial, actions, names_services)
+            self._proofs[action] = prove(action, claims, trial, actions, self._rows, names_services)
 
     def _find_culprit(self, actions: Sequence[str], damage: Damage) -> None:
         """Withdraw the first fix with which the damage is done. If that cannot be told, withdraw all that may be it."""

@@ -89,7 +89,9 @@ def _locate(fix: Fix, override: Override | None) -> str:
     if override.file and not fix.client:
         facts.append(f"in {override.file}" if fix.action in override.applied else f"not in {override.file}")
     proofs = override.rehearsal.proofs if override.rehearsal is not None else []
-    facts += [f"rehearsal: {proof.outcome}" for proof in proofs if proof.action == fix.action and proof.outcome != "not tried"]
+    for proof in proofs:
+        if proof.action == fix.action and proof.outcome != "not tried":
+            facts.append(f"rehearsal: {proof.outcome}{', but passed rows not tried' if proof.not_replayed else ''}")
     return f" ({'; '.join(facts)})" if facts else ""
 
 

@@ -24,7 +24,8 @@ def describe_rehearsal(results: Results) -> Iterator[Part]:
         return
     yield "rehearsal", [_summarize(rehearsal, override), rehearsal.applying]
     for proof in rehearsal.proofs:
-        yield proof.outcome, [proof.action, *proof.says, "so it is withdrawn" if proof.is_withdrawn else ""]
+        untried = f"these rows had passed, and were not tried with it: {', '.join(proof.not_replayed)}" if proof.not_replayed else ""
+        yield proof.outcome, [proof.action, *proof.says, untried, "so it is withdrawn" if proof.is_withdrawn else ""]
     yield "full evidence", [shlex.join(["splitbrain", "show", os.path.join(results.path, run)]) for run in rehearsal.runs]
 
 

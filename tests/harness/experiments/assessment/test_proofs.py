@@ -33,7 +33,7 @@ def see(harm=None, fixes=(), failure="primary-kill", was_overloaded=False, **fig
 
 def judge(before, after):
     claims = [claim for claim in list_claims(before) if claim.fix is WAIT]
-    proof = prove(WAIT.action, claims, Trial(after), [WAIT.action], names_services=False)
+    proof = prove(WAIT.action, claims, Trial(after), [WAIT.action], [], names_services=False)
     return proof.outcome, proof.is_withdrawn
 
 
