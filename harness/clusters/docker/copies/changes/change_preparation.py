@@ -14,7 +14,7 @@ from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose
 from splitbrain.harness.clusters.docker.copies.changes.change_design import align_volume_keys, list_changed_services, merge_change
 from splitbrain.harness.clusters.docker.copies.changes.change_file import NOT_STARTED, check_change, read_steps
-from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
+from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds, list_folder_volumes
 from splitbrain.harness.clusters.docker.copies.isolation.change_lock import Locks, add_locks, list_locks
 from splitbrain.harness.clusters.docker.copies.isolation.filling import fill_private_copies
 from splitbrain.harness.clusters.docker.copies.isolation.ulimits import lower_open_file_limits
@@ -89,7 +89,7 @@ def _forget_outdated_builds(before: Model, after: Model, running: Blueprint, cha
 
 
 def _list_admitted_binds(model: Model, blueprint: Blueprint) -> list[Bind]:
-    return [bind for bind in list_binds(model) if bind.service in blueprint.model["services"]]
+    return [bind for bind in (*list_binds(model), *list_folder_volumes(model)) if bind.service in blueprint.model["services"]]
 
 
 def _narrow_steps(steps: Sequence[Step], services: Model) -> list[Step]:

@@ -2,6 +2,7 @@
 
 A *root* is a path that some service mounts writable, and that lies in no other such path. Each root is copied once, and all mounts of it
 or of its parts lead to that copy, so services share what they share in the original. Other read-only mounts keep the user's files.
+Before that, paths with the same files get one spelling, and a volume that stands for such a path becomes a bind mount.
 
 A root that is too large starts empty, except for its small parts that are mounted on their own, such as a configuration file.
 """
@@ -15,7 +16,8 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.compose.model import Model, escape_dollars, unescape_dollars
-from splitbrain.harness.clusters.docker.copies.isolation.host_files import FILE, MAX_BYTES, MAX_COPIED_FILES, MISSING, PathFacts
+from splitbrain.harness.clusters.docker.copies.isolation.aliases import choose_spellings
+from splitbrain.harness.clusters.docker.copies.isolation.host_files import FILE, MAX_BYTES, MAX_COPIED_FILES, MISSING, PathFacts, locate
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint, Obstacle
 from splitbrain.harness.clusters.docker.copies.project.data_services import identify_image
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -30,7 +32,7 @@ TOO_LARGE = f"too large to copy (over {MAX_BYTES >> 20} MiB or {MAX_COPIED_FILES
 
 
 class Bind(NamedTuple):
-    """A bind mount: its service, its path on the Engine's host, and its entry in the model."""
+    """A bind mount, or one of a volume that binds a folder: its service, its path on the Engine's host, and its entry in the model."""
 
     service: str
     path: str
@@ -52,6 +54,23 @@ def list_binds(model: Model) -> list[Bind]:
     ]
 
 
+def get_volume_folder(volume: Model) -> str:
+    """Return the folder for which a volume stands, by `driver_opts` with `o: bind`, or ""."""
+    options = volume.get("driver_opts", {})
+    is_bind = volume.get("driver", "local") == "local" and "bind" in options.get("o", "")
+    return posixpath.normpath(unescape_dollars(options["device"])) if is_bind and options.get("device") else ""
+
+
+def list_folder_volumes(model: Model) -> list[Bind]:
+    """Return the mounts of the volumes that stand for a folder."""
+    return [
+        Bind(name, posixpath.normpath(posixpath.join(folder, unescape_dollars(mount.get("volume", {}).get("subpath", "")))), mount)
+        for name, service in model["services"].items()
+        for mount in service.get("volumes", ())
+        if mount["type"] == "volume" and (folder := get_volume_folder(model["volumes"].get(mount.get("source"), {})))
+    ]
+
+
 def list_source_paths(blueprint: Blueprint) -> list[str]:
     """Return the paths on the Engine's host whose contents a copy gets, before `filling.py` has made its private copies."""
     shared = [bind.path for bind in list_binds(blueprint.model) if not is_within(bind.path, STAGE)]
@@ -68,8 +87,18 @@ class BindMounts:
 
     def __init__(self, model: Model, survey: Survey, related: Sequence[Bind] = ()) -> None:
         self._services: Model = model["services"]
+        related = [bind._replace(mount=dict(bind.mount)) for bind in related]  # they are rewritten too
+        mounts = [bind for bind in (*list_binds(model), *list_folder_volumes(model), *related) if not _judge_name(bind.path)]
+        self._facts: dict[str, PathFacts] = {}
+        self._spellings: dict[str, str] = {}
+        self._examine(model, related, survey)
+        if self._unify(mounts, survey):
+            self._examine(model, [bind._replace(path=self._spellings.get(bind.path, bind.path)) for bind in related], survey)
+
+    def _examine(self, model: Model, related: Sequence[Bind], survey: Survey) -> None:
+        """Find the roots, and the facts about each source."""
         self._binds = list_binds(model)
-        self._related = [bind._replace(mount=dict(bind.mount)) for bind in related]  # `make_private` rewrites them
+        self._related = related = [bind for bind in related if bind.mount["type"] == "bind"]
         self._uses = [(bind.service, "volumes", bind.path) for bind in self._binds] + list(_list_mounted_files(model))
         paths = {path for _, _, path in self._uses} | {bind.path for bind in related}
         self._facts = {path: PathFacts(FILE, problem) for path in paths if (problem := _judge_name(path))}
@@ -78,6 +107,23 @@ class BindMounts:
         self._roots = sorted({_find_root(path, writable) for path in writable})
         if paths:
             self._facts |= survey({path: bool(_find_root(path, writable)) for path in sorted(paths)})
+
+    def _unify(self, mounts: Sequence[Bind], survey: Survey) -> bool:
+        """Let the mounts that have files in common say so by their paths. Return whether any was changed."""
+        if len({(bind.path, bind.mount["type"]) for bind in mounts}) < 2 or all(bind.mount.get("read_only") for bind in mounts):
+            return False
+        unseen = sorted({bind.path for bind in mounts} - self._facts.keys())
+        facts = self._facts | (survey(dict.fromkeys(unseen, True)) if unseen else {})
+        # The Engine cannot be asked about a path that Docker has yet to create.
+        spellings = choose_spellings({bind.path: facts[bind.path].place or locate(bind.path) for bind in mounts})
+        sources = {bind.mount["source"] for bind in mounts if any(_is_sharing_hidden(bind, other, spellings) for other in mounts)}
+        self._spellings = {bind.path: spellings[bind.path] for bind in mounts if bind.mount["source"] in sources}
+        for bind in mounts:
+            if bind.path in self._spellings:
+                if bind.mount["type"] == "volume":  # Docker still fills an empty one from the image
+                    bind.mount["volume"] = {"nocopy": bind.mount.get("volume", {}).get("nocopy", False)}
+                bind.mount.update(type="bind", source=escape_dollars(spellings[bind.path]))
+        return bool(sources)
 
     def find_obstacles(self) -> Iterator[Obstacle]:
         """Yield the mounts that cannot be made private."""
@@ -119,6 +165,9 @@ class BindMounts:
                 self._stage(blueprint, root, binds)
             else:
                 self._replace_by_volume(blueprint, root, binds, index)
+        for bind in list_binds(blueprint.model):
+            bind.mount.pop("volume", None)
+        blueprint.emptied.update([path for path, spelling in self._spellings.items() if spelling in blueprint.emptied])
         if missing := sorted(path for path, facts in self._facts.items() if facts.kind == MISSING):
             blueprint.notes.append(f"mounted paths that do not exist are empty folders in the copy: {', '.join(missing)}")
         if with_sockets := [root for root in self._roots if self._facts[root].has_socket]:
@@ -183,7 +232,19 @@ class BindMounts:
         if self._facts[root].kind != MISSING:
             blueprint.seeds[key] = root
         for bind in binds:
-            bind.mount.update(type="volume", source=key, volume={"nocopy": True})  # a bind mount hides the image's files too
+            bind.mount.update(type="volume", source=key)
+            bind.mount.setdefault("volume", {"nocopy": True})  # a bind mount hides the image's files too
+
+
+def _is_sharing_hidden(one: Bind, other: Bind, spellings: Mapping[str, str]) -> bool:
+    """Return whether two mounts have files in common that one can write, and that a copy would have twice as they are written."""
+    first, second = spellings[one.path], spellings[other.path]
+    if not (is_within(first, second) or is_within(second, first)) or all(bind.mount.get("read_only") for bind in (one, other)):
+        return False
+    types = {one.mount["type"], other.mount["type"]}
+    if types == {"volume"}:  # volumes that name the same folder get one key
+        return bool(one.mount["source"] != other.mount["source"] and one.path != other.path)
+    return "volume" in types or (first, second) != (one.path, other.path)
 
 
 def _list_mounted_files(model: Model) -> Iterator[tuple[str, str, str]]:

@@ -1,14 +1,13 @@
 """Gives a copy the files of named volumes that stand for a folder of the project, by `driver_opts` with `o: bind`.
 
 Such a volume often has the project's scripts or configuration. It stays a volume, so Docker still fills an empty one from the image.
+`binds.py` takes over those whose files another mount has too.
 """
 
 from __future__ import annotations
 
-import posixpath
-
-from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
-from splitbrain.harness.clusters.docker.copies.isolation.binds import Survey, is_within
+from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.copies.isolation.binds import Survey, get_volume_folder, is_within
 from splitbrain.harness.clusters.docker.copies.isolation.host_files import FOLDER
 
 
@@ -19,7 +18,7 @@ def choose_seeds(model: Model, project_folder: str, survey: Survey) -> dict[str,
     not follow a primary that starts afresh.
     """
     mounts = [mount for service in model["services"].values() for mount in service.get("volumes", ()) if mount["type"] == "volume"]
-    folders = {mount["source"]: _get_folder(model["volumes"][mount["source"]]) for mount in mounts if mount.get("source")}
+    folders = {mount["source"]: get_volume_folder(model["volumes"][mount["source"]]) for mount in mounts if mount.get("source")}
     folders = {key: folder for key, folder in folders.items() if folder and is_within(folder, project_folder)}
     if not folders:
         return {}
@@ -28,9 +27,3 @@ def choose_seeds(model: Model, project_folder: str, survey: Survey) -> dict[str,
     places = {mount["target"] for mount in mounts if mount.get("source") in unfit}
     emptied = {mount.get("source") for mount in mounts if mount["target"] in places}
     return {key: folder for key, folder in folders.items() if key not in emptied}
-
-
-def _get_folder(volume: Model) -> str:
-    options = volume.get("driver_opts", {})
-    is_bind = volume.get("driver", "local") == "local" and "bind" in options.get("o", "")
-    return posixpath.normpath(unescape_dollars(options["device"])) if is_bind and options.get("device") else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import stat
 import subprocess
 import sys
@@ -18,12 +19,16 @@ SPECIAL_FILES = {stat.S_IFSOCK: "socket", stat.S_IFIFO: "pipe", stat.S_IFBLK: "d
 
 
 class PathFacts(NamedTuple):
-    """What a path is, why a copy cannot have it (if so), whether it is a folder with a socket, and whether it is too large to copy."""
+    """What a path is, why a copy cannot have it (if so), whether it is a folder with a socket, and whether it is too large to copy.
+
+    `place` is what `locate` returns for it, or "" if that is not known.
+    """
 
     kind: str
     problem: str = ""
     has_socket: bool = False
     is_large: bool = False
+    place: str = ""
 
 
 def survey_paths(paths: Mapping[str, bool]) -> dict[str, PathFacts]:
@@ -31,10 +36,28 @@ def survey_paths(paths: Mapping[str, bool]) -> dict[str, PathFacts]:
     facts = {}
     for path, is_copied in paths.items():
         try:
-            facts[path] = _survey_path(path, is_copied)
+            facts[path] = _survey_path(path, is_copied)._replace(place=locate(path))
         except OSError as error:
             facts[path] = PathFacts(FOLDER, f"cannot be read ({error.strerror})")
     return facts
+
+
+def locate(path: str) -> str:
+    """Return a path's device and its path in that file system. They are the same by whichever link or mount it is reached."""
+    place = real = os.path.realpath(path)
+    try:
+        with open("/proc/self/mountinfo", "rb") as table:
+            mounts = [[_unescape(field) for field in line.split(b" ")[2:5]] for line in table]
+    except OSError:  # not Linux
+        return place
+    for device, root, point in sorted(mounts, key=lambda mount: len(mount[2])):  # the innermost and latest mount counts
+        if os.path.commonpath([real, point]) == point:
+            place = os.path.normpath(os.path.join(device + root, os.path.relpath(real, point)))
+    return place
+
+
+def _unescape(field: bytes) -> str:
+    return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), field))
 
 
 def _survey_path(path: str, is_copied: bool) -> PathFacts:

@@ -185,6 +185,18 @@ def test_a_copy_sees_its_files_and_peers_as_the_original_does(redis, version, tm
     assert read_files(folder) == before
 
 
+@pytest.mark.promise(name="no-shared-folder")
+def test_a_folder_that_is_mounted_in_several_ways_is_one_in_the_copy(redis, tmp_path):
+    (tmp_path / "state/inner").mkdir(parents=True)
+    (tmp_path / "link").symlink_to(tmp_path / "state")
+    volumes = {"state": {"driver_opts": {"type": "none", "o": "bind", "device": str(tmp_path / "state")}}}
+    mounts = ["./state:/bound", "state:/named", "./link:/linked", "./link/inner:/inner"]
+    file = write_compose(tmp_path, {"db": redis | {"volumes": mounts}}, volumes=volumes)
+    with open_copy(CopySource((str(file),)), print) as copy:
+        assert run_in(copy, "db", "echo one > /inner/new; cat /bound/inner/new /named/inner/new /linked/inner/new").split() == ["one"] * 3
+    assert not (tmp_path / "state/inner/new").exists()
+
+
 @pytest.mark.smoke
 def test_a_link_cannot_lead_a_writable_mount_back_to_the_original(redis, tmp_path):
     for part in ("outer", "real"):
