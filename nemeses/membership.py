@@ -70,12 +70,15 @@ class Membership(Fault):
             ("replace", "remove", "add", *TASK_CHANGES),
         ),
         "data": Option("", "on a copy: the paths of the volumes that a new node has empty, separated by commas; by default its own"),
+        "await_health": Option(False, "in an update: last until the new containers are healthy; if one fails, skip all later turns"),
         "promised": PROMISED,
     }
+    extra_heal_s: ClassVar[float] = MAX_START_S
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._new_members: set[str] = set()  # nodes that were removed, and have not been seen with all data since
+        self._last_turn: TaskChange | None = None
 
     def get_impact(self, params: Mapping[str, Any]) -> Impact | None:
         """Return the impact. An update keeps the data, unless `data` names some."""
@@ -101,7 +104,10 @@ class Membership(Fault):
         """Remove one of the selected nodes, or add one like it."""
         if params.get("how") in TASK_CHANGES:
             async with self._lock:
-                return await TaskChange(plane, token, targets, params, view).make()
+                if self._last_turn is not None and self._last_turn.obstacle:
+                    return Outcome("skipped", f"Swarm would not go on, since {self._last_turn.obstacle}")
+                self._last_turn = TaskChange(plane, token, targets, params, view)
+                return await self._last_turn.make()
         if view.running is not None and view.running.cluster.editor is not None:
             async with self._lock:
                 return await self._change_copy(ContainerChange(plane, token, view.running, view.rng.choice(list(targets)), params), view)

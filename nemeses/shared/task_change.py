@@ -13,16 +13,20 @@ from splitbrain.harness.core.nemesis.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import Replacement
 from splitbrain.harness.core.records.hosts import RESCHEDULE, START_FIRST, STOP_FIRST
+from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.nemeses.shared.container_change import SERVE_S
 from splitbrain.nemeses.stop import Stop
 
 TASK_CHANGES = (RESCHEDULE, STOP_FIRST, START_FIRST)
-MAX_START_S = 120.0  # for a new task to pass its health check beside the old one
+MAX_START_S, HEALTH_POLL_INTERVAL_S = 120.0, 0.2  # for a new task to pass its health check
 STOP_PARAMS = {"force": True, "limit": 10.0}  # as `docker stop`
 
 
 class TaskChange:
-    """One change of some nodes. The system is not told of it, and must survive it, since its own file asks for it."""
+    """One change of some nodes. The system is not told of it, and must survive it, since its own file asks for it.
+
+    After its end, `obstacle` says why Swarm would not go on with the update, if it has awaited a health check in vain.
+    """
 
     def __init__(self, plane: FaultPlane, token: str, nodes: Sequence[str], params: Mapping[str, Any], view: View) -> None:
         if view.running is None or view.running.cluster.editor is None:
@@ -32,6 +36,8 @@ class TaskChange:
         self._data = [path.strip() for path in params["data"].split(",") if path.strip()]
         self._is_emptied = self._how == RESCHEDULE or (self._how == STOP_FIRST and bool(self._data))
         self._waiting: dict[str, Replacement] = {}  # the stopped nodes that have yet to get their new containers
+        self._awaits_health = bool(params.get("await_health"))
+        self.obstacle = ""
 
     async def make(self) -> Outcome:
         """End the old containers. Unless the new ones start first, they do so when the fault ends."""
@@ -82,4 +88,18 @@ class TaskChange:
             await self._editor.after_emptying(set(self._nodes).issuperset(list_data_nodes(self._running.cluster)))
         elif self._how == START_FIRST:  # until a new server serves, its exits belong to this fault
             await asyncio.gather(*(self._running.serves(node, SERVE_S) for node in self._nodes))
+        if self._awaits_health:
+            self.obstacle = await self._await_health()
         return {"exercised": True, "in_place": True}
+
+    async def _await_health(self) -> str:
+        """Return "" once each new container has passed its health check, or else what one of them did."""
+        deadline = Deadline(MAX_START_S)
+        for node in self._nodes:
+            while (problem := await self._editor.judge_start(node)) is None:
+                if not deadline.left() or self._running.cluster.is_hurried:
+                    return f"the new container of {node} did not pass its health check in time"
+                await asyncio.sleep(HEALTH_POLL_INTERVAL_S)
+            if problem:
+                return f"the new container of {node} {problem}"
+        return ""

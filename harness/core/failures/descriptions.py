@@ -224,8 +224,11 @@ UPDATE = Description(
     The tasks are replaced `parallelism` at a time, and keep their named volumes. With `start-first`, the old task is stopped only once
     the new one runs, and has passed its health check if it has one. Two servers then use one data folder, and the fix is `stop-first`.
     If the new one exits meanwhile, as on a lock, the row has no verdict.
+
+    The next tasks follow `delay` after the new ones have first passed their health checks, whether or not they have caught up. After a
+    failed check, the update goes no further.
     """,
-    limits="The image stays the same, and each task stays on its host.",
+    limits="The image stays the same, each task stays on its host, and `delay` is cut to 60 s.",
 )
 
 REBOOT = Description(

@@ -33,13 +33,16 @@ def explain_no_reschedule(layout: Layout) -> str:
 
 
 def update_service(layout: Layout) -> list[Step]:
-    """Return a step for each turn of the update. Swarm goes on once the new tasks run, and pass their health checks if they have any."""
+    """Return a step for each turn of the update.
+
+    Swarm's delay begins once the new tasks run, and have passed their health checks if they have any. They need not have caught up.
+    """
     tasks = layout.hosts.list_updated_tasks()
     if not tasks:
         return [{"fault": FAULT, "target": "one"}]
     update = tasks[0].placement.update
     size = update.parallelism or len(tasks)
-    pause: Step = {"after": f"{MAX_DELAY_S:g}s or recovered" if tasks[0].has_health_check else min(update.delay_s, MAX_DELAY_S)}
+    pause: Step = {"after": min(update.delay_s, MAX_DELAY_S)}
     steps: list[Step] = []
     for first in range(0, len(tasks), size):
         turn = tasks[first : first + size]
@@ -49,6 +52,8 @@ def update_service(layout: Layout) -> list[Step]:
         step: dict[str, object] = {"fault": FAULT, "how": how, "target": [task.container for task in turn], "for": RESTART_S}
         if is_emptied:
             step["data"] = _join(turn, ["new"])
+        if how == STOP_FIRST and tasks[0].has_health_check and first + size < len(tasks):
+            step["await_health"] = True
         steps.append({**step, **pause} if steps else step)
     return steps
 

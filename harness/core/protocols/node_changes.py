@@ -50,6 +50,10 @@ class NodeEditor(Protocol):
         """Give a stopped node a new container, which is not started."""
         ...
 
+    async def judge_start(self, node: str) -> str | None:
+        """Return "" if a node's new container is healthy or has no check, None until it is, or else what it did, as a predicate."""
+        ...
+
     async def start_successor(self, node: str, limit_s: float) -> None:
         """Start an equal container beside a running node, on the same volumes. Refuse if it exits, or does not become healthy in time."""
         ...

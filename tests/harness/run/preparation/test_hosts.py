@@ -16,13 +16,14 @@ from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport
 from splitbrain.harness.store.plan import Plan
 
 
-def design(failure, hosts, is_stack=False, count=0, storage="local", service="", primaries=("db1",), **placed):
+def design(failure, hosts, is_stack=False, count=0, storage="local", service="", primaries=("db1",), health=(), **placed):
     """Return a row for these containers and their hosts. Those named etcd are its coordinators."""
     servers, coordinators = ([name for name in hosts if name.startswith(kind)] for kind in ("db", "etcd"))
     rows = [NodeRow(name, name, "primary" if name in primaries else "replica", data_folders=("/data/db",)) for name in servers]
     rows += [NodeRow(name, name, "etcd", serves=False) for name in coordinators]
     system = SystemReport("postgres", "PostgreSQL", rows, coordination=Coordination(tuple(coordinators)))
-    containers = [Container(name=name, service=name, host_places={"/data": "", "/scratch": "", "/backup": ""}) for name in hosts]
+    places = {"/data": "", "/scratch": "", "/backup": ""}
+    containers = [Container(name=name, service=name, host_places=places, health_command=health) for name in hosts]
     mounts = {"/data": storage, "/backup": "shared"}
     placements = {name: Placement(service or name, host, mounts=mounts, **placed) for name, host in hosts.items()}
     layout = survey_hosts(Hosting(is_stack, count, placements), system, containers, is_narrowed=False)
@@ -126,6 +127,12 @@ def test_an_update_follows_its_settings():
     ]
     assert list_targets(design("update", tasks, is_stack=True)) == [["db1"]]
     assert design("update", tasks, is_stack=True, storage="new").lines[0]["data"] == "/data,/scratch"
+
+
+def test_the_delay_of_an_update_follows_the_health_check_and_not_the_recovery():
+    tasks = dict.fromkeys(["db1", "db2", "db3"], "")
+    row = design("update", tasks, is_stack=True, service="db", health=("redis-cli", "ping"), update=Update(delay_s=2.0))
+    assert [(line.get("after"), line.get("await_health")) for line in row.lines] == [(None, True), (2.0, True), (2.0, None)]
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import shlex
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -13,7 +14,7 @@ from docker.errors import DockerException
 from splitbrain.harness.clusters.docker.attached.attach import find_nodes
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster, Roster
 from splitbrain.harness.clusters.docker.copies.faults.recreation import CopyContainers
-from splitbrain.harness.clusters.docker.copies.faults.task_start import start_until_healthy
+from splitbrain.harness.clusters.docker.copies.faults.task_start import judge_start, start_until_healthy
 from splitbrain.harness.clusters.docker.copies.start.hooks import ServiceHooks
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.engine.helper import remove_container
@@ -86,6 +87,9 @@ class CopyEditor:
             else:  # whatever data it has lost, the original would lose too
                 change, phrase = Change.UPGRADED, f"got the image {replacement.image}"
             await self._roster.announce(self._get_node(node), change, basis, began, phrase)
+
+    async def judge_start(self, node: str) -> str | None:
+        return await self._call("inspecting", functools.partial(judge_start, self._engine), node)
 
     async def start_successor(self, node: str, limit_s: float) -> None:
         successor = self._successors[node] = await self._call("copying", self._copy.create_successor, node)

@@ -16,14 +16,19 @@ def start_until_healthy(engine: Engine, container: str, limit_s: float) -> str:
     engine.api.start(container)
     deadline = Deadline(limit_s)
     while deadline.left():
-        inspection = engine.api.inspect_container(container)
-        state = inspection["State"]
-        health = (state.get("Health") or {}).get("Status", "healthy")
-        if health == "healthy":
-            return ""
-        if inspection["RestartCount"] or state["Status"] != "running":
-            return f'exited; it logged "{read_last_line(engine, inspection)}"'
-        if health == "unhealthy":
-            return "failed its health check"
+        if (problem := judge_start(engine, container)) is not None:
+            return problem
         time.sleep(POLL_INTERVAL_S)
     return f"did not pass its health check within {deadline.limit_s:.0f} s"
+
+
+def judge_start(engine: Engine, container: str) -> str | None:
+    """Return the same for a new container that has been started, or None while its health check has not decided."""
+    inspection = engine.api.inspect_container(container)
+    state = inspection["State"]
+    health = (state.get("Health") or {}).get("Status", "healthy")
+    if health == "healthy":
+        return ""
+    if inspection["RestartCount"] or state["Status"] != "running":
+        return f'exited; it logged "{read_last_line(engine, inspection)}"'
+    return "failed its health check" if health == "unhealthy" else None
