@@ -55,6 +55,7 @@ from splitbrain.harness.core.util.node_labels import label_nodes_in_error
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.core.verdicts.service import get_recovery_allowance_s
 from splitbrain.harness.run.applications.application import Application
+from splitbrain.harness.run.clients.lasting_data import DATA, announce_lasting_data
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import check_traced_start
@@ -370,6 +371,7 @@ class _Orchestrator:
             # The survey may have shown that the system lacks a capability.
             check_fit(self.setup.load_target, self.setup.workload, self.setup.options)
             cluster.needs_tidying = not self.plan.keep_data
+            announce_lasting_data(self.plan, self.running, self.events)
         await self._run_with_deadline(ready_s, retry_hook(target, "set_up", cluster, folder), "the run was not set up")
 
     async def _preflight(self) -> None:
@@ -470,7 +472,7 @@ class _Orchestrator:
             print(format_error(str(error)), file=sys.stderr, flush=True)
         self.events.phase("end")
         # What the cluster reported about single nodes is more precise than the general outcome.
-        leftovers = [event.says for event in self.events.log.select(LeftBehind) if event.node or self.plan.urls]
+        leftovers = [event.says for event in self.events.log.select(LeftBehind) if event.node or event.what == DATA or self.plan.urls]
         return "; ".join(leftovers) or outcome
 
 

@@ -1,6 +1,6 @@
 """Any system whose client is a program of yours, in any language: it reads requests on stdin and writes answers on stdout, as JSON lines.
 
-Runs       nothing: the system is already running (--compose, --containers, --label, --ssh-hosts)
+Runs       nothing: the system is already running (--compose, --containers, --label, --namespace)
 Ready      the program has connected to the node and, if it declares `ready`, answers that with true
 Primary    the nodes for which the program answers `primary` with true, if it declares that
 Options    client, args, port; the program inherits the environment of `splitbrain run`
@@ -9,6 +9,7 @@ Log        what the program writes to stderr is quoted in errors
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
@@ -68,6 +69,11 @@ class Program(Target):
     def explain_unconfined(self) -> str:
         """Return why the program cannot be kept from the original of a copy, or "" if it can."""
         return try_behind_gate(self.client_class().program, self._launch)
+
+    def list_writes(self, prefix: str) -> Sequence[str]:
+        """Only the program knows how it stores the names that it gets."""
+        created = ["what its `setup` creates"] if self.client_class().wants_set_up else []
+        return [f"what {os.path.basename(self.opt['client'])} stores under names that begin with {prefix}", *created]
 
     async def ready(self, access: Access) -> str | None:
         """Return None if the program can connect to the node and finds it ready, else the reason."""

@@ -121,7 +121,8 @@ class DescribedSystem(FileTarget):
             raise Definite(result.reply.describe())
 
     def list_writes(self, prefix: str) -> Sequence[str]:
-        return [f"keys that begin with {prefix}"] if self.file.cleanup else []
+        created = ["what `setup` creates"] if self.file.setup and not self.file.cleanup else []
+        return [f"keys that begin with {prefix}", *created]
 
     async def survey(self, site: Site) -> Survey:
         """Check the nodes, and ask for their roles."""
@@ -141,14 +142,11 @@ class DescribedSystem(FileTarget):
         return await self.primaries(site)
 
     async def preflight(self, site: Site) -> Sequence[str]:
-        """Check the nodes, and warn if the run's data will stay."""
+        """Check the nodes, and warn if `cleanup` may miss some of the run's data."""
         await check_nodes(self.file, self._list_accesses(site))
         if self.file.removes_by_id and self.file.listing is None and not self.run_facts.is_on_copy:
             return [f"{self.path.name} has no `list`, so `cleanup` leaves the items whose id was never answered"]
-        if self.file.cleanup or self.run_facts.is_on_copy:
-            return []
-        also = ", and what `setup` creates" if self.file.setup else ""
-        return [f"{self.path.name} has no `cleanup`, so the run leaves its keys, which begin with {site.run_id or 'RUN_ID'}-{also}"]
+        return []
 
     async def ready(self, access: Access) -> str | None:
         step = self.file.ready or self.file.read or self.file.listing

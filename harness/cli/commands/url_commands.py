@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 import msgspec
 
 from splitbrain.harness.cli.options import parse_key_values
+from splitbrain.harness.clusters.attached.lasting_data import list_lasting_data
 from splitbrain.harness.clusters.attached.records import Record, delete_record, list_records
 from splitbrain.harness.clusters.url.session import (
     confirm,
@@ -158,7 +159,7 @@ async def _heal(target: Target, include_running: bool, confirmed: bool) -> int:
         confirm(target, "this removes:", [*writes, *live], confirmed or not risk, risk)  # a dead run's own data needs no new consent
     with ignore_hangup():
         problems = [await _remove_run(target, run_id) for run_id in dead]
-    left = list(filter(None, problems))
+    left = [*filter(None, problems), *(each.says for each in list_lasting_data() if places.intersection(each.places))]
     for run_id in (each for each in run_ids if each not in dead):
         left.append(f"run {run_id} {'is in progress' if run_id in records else NO_RECORD}; --all removes its data too")
     nearby = [each for each in records.values() if not each.is_alive and each.run_id not in run_ids and _is_nearby(each, target)]

@@ -1,8 +1,8 @@
 """Records the runs by URL that may have data on a server, so that `splitbrain heal URL` can tell a killed run from one in progress.
 
 A record is a file in the user's state folder, named after the run's id. It holds the URLs and options without credentials. The run creates
-it before its first write, keeps it locked while it lives, and deletes it once its data is removed. Runs on pods keep theirs in
-another folder.
+it before its first write, keeps it locked while it lives, and deletes it once its data is removed. Runs on pods and
+`lasting_data.py` keep theirs in other folders.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def delete_record(run_id: str, folder: str = FOLDER) -> None:
             (each / run_id).unlink()
 
 
-def list_records(folder: str = FOLDER) -> Iterator[Record]:
+def list_records(folder: str = FOLDER, max_age_s: float = MAX_AGE_S) -> Iterator[Record]:
     """Yield the records that can be read, except those that have expired."""
     for path in sorted(path for each in _list_folders(folder) for path in each.glob("*")):
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError), path.open() as file:
@@ -62,7 +62,7 @@ def list_records(folder: str = FOLDER) -> Iterator[Record]:
             except BlockingIOError:
                 yield Record(path.name, fields["arguments"], fields["places"], True, fields, str(path))
                 continue
-            if time.time() - path.stat().st_mtime < MAX_AGE_S:
+            if time.time() - path.stat().st_mtime < max_age_s:
                 yield Record(path.name, fields["arguments"], fields["places"], False, fields, str(path))
 
 

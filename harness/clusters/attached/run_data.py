@@ -16,6 +16,7 @@ from pathlib import Path
 from sys import modules
 from typing import Any
 
+from splitbrain.harness.clusters.attached.lasting_data import can_remove_data
 from splitbrain.harness.core.decisions.aliases import format_exclusions
 from splitbrain.harness.core.decisions.node_roles import make_application_cluster, make_target_site
 from splitbrain.harness.core.decisions.system_files import FileTarget
@@ -39,7 +40,7 @@ USER_MODULE_PREFIX = "splitbrain_user_"  # the registry's prefix for modules fro
 def cleanup_label(target: Target, run_id: str, keep: bool) -> dict[str, str]:
     """Return the record label that names the target class able to remove the run's data, or {} if there is nothing to remove."""
     cls = type(target)
-    if keep or cls.tidy is Target.tidy:
+    if keep or not can_remove_data(target):
         return {}
     declared = {name: each for name, each in get_declared_options(cls).items() if not each.secret}
     options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import IO, ClassVar
 
+from splitbrain.harness.clusters.attached.lasting_data import can_remove_data
 from splitbrain.harness.clusters.attached.records import create_record, delete_record
 from splitbrain.harness.clusters.backends.client_names import clients_of
 from splitbrain.harness.clusters.clients.url_relay import BYTES_PER_MB, UrlRelay
@@ -43,7 +44,7 @@ class UrlCluster(UrlSite, ClusterDefaults):
 
     async def up(self) -> None:
         """Record the run, before its first write."""
-        if not self.spec.keep_data:
+        if not self.spec.keep_data and can_remove_data(self.spec.target):
             self._record = create_record(self.run_id, self.spec.target.run_facts.url_arguments, list_places(self.spec.target))
             self.needs_tidying = True
 

@@ -12,6 +12,7 @@ import shlex
 import sys
 from collections.abc import AsyncIterator, Sequence
 
+from splitbrain.harness.clusters.attached.lasting_data import can_remove_data
 from splitbrain.harness.clusters.attached.records import Record, create_record, delete_record
 from splitbrain.harness.clusters.clients.unix_sockets import connect
 from splitbrain.harness.clusters.survey.admission import (
@@ -73,7 +74,7 @@ def confirm_writes(
 ) -> None:
     """List what a run will write, and then the lines in `more`. Ask for the confirmation."""
     servers = ", ".join(server.label for server in target.run_facts.servers)
-    intro = f"this run writes to {servers}, and {'keeps' if keep else 'then removes'} what it wrote:"
+    intro = f"this run writes to {servers}, and {'keeps' if keep or not can_remove_data(target) else 'then removes'} what it wrote:"
     confirm(target, intro, [*target.list_writes(f"{run_id}-"), *more], confirmed, survey=survey)
 
 

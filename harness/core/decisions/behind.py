@@ -12,6 +12,7 @@ from typing import Any
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import Behind
 
+PROGRAM_TARGET = "program"  # that of --client
 PROBE_KEY = "probe"  # follows the run's prefix in what is written directly to the database
 DATABASE_OPTION, OPTION_PREFIX = "database", "database."
 AUTO, NONE = "auto", "none"
@@ -22,7 +23,7 @@ PROBE_CONNECTIONS = 8  # the most that the probe opens, while its writes hang
 
 def may_be_application(target: str) -> bool:
     """Return whether the target takes the option `database` in this sense. For SQL targets, it is the name of a database."""
-    return target == "program" or target.lower().endswith(".toml")
+    return target == PROGRAM_TARGET or target.lower().endswith(".toml")
 
 
 def get_database_choice(target: str, options: Mapping[str, Any]) -> str:

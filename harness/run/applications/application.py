@@ -23,6 +23,7 @@ from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.applications.application_recovery import POLL_S, ApplicationRecovery
 from splitbrain.harness.run.applications.database_probe import DatabaseProbe
 from splitbrain.harness.run.applications.probe_losses import ProbeLoss
+from splitbrain.harness.run.clients.lasting_data import announce_lasting_data
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.watchers.primary_watcher import PrimaryWatcher
 from splitbrain.harness.run.workers.interpreter import SECOND
@@ -39,7 +40,7 @@ class Application:
         target, entry = setup.load_target, database.cluster.entry_point
         assert entry is not None
         self._database, self._entry, self._events = database, entry, events
-        self._op_timeout_s = setup.plan.op_timeout
+        self._plan, self._op_timeout_s = setup.plan, setup.plan.op_timeout
         self.name, self.nodes = entry.name, list(entry.nodes)
         self.layout = entry.layout
         self._read_only = setup.workload.read_only
@@ -76,6 +77,7 @@ class Application:
             self._events.emit(Warned(warning))
         await await_ready(target, cluster, access, folder)
         self._database.cluster.needs_application_tidying = True
+        announce_lasting_data(self._plan, self.running, self._events)
         await retry_hook(target, "set_up", cluster, folder)
         await self._prepare_probe()
 

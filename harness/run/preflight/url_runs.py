@@ -6,6 +6,7 @@ import asyncio
 import math
 from typing import Any
 
+from splitbrain.harness.clusters.attached.lasting_data import can_remove_data
 from splitbrain.harness.clusters.survey.admission import count_client_connections, describe_fewer_clients, fit_clients, print_notices
 from splitbrain.harness.clusters.url.backend import MECHANISMS
 from splitbrain.harness.clusters.url.session import confirm, confirm_writes, run_preflight
@@ -43,9 +44,8 @@ def admit_run(setup: Setup, run_id: str, confirmed: bool) -> Setup:
 def admit_series(plan: Plan, target: Target, duration: str, confirmed: bool) -> None:
     """Ask once for all runs that repeat this plan. Raise SplitbrainError unless they may write to its URLs."""
     servers = ", ".join(server.label for server in target.run_facts.servers)
-    intro = (
-        f"this repeats the run on {servers}, one run at a time, for up to {duration} and a few final runs; each writes and then removes:"
-    )
+    fate = "then removes" if can_remove_data(target) else "keeps"
+    intro = f"this repeats the run on {servers}, one run at a time, for up to {duration} and a few final runs; each writes and {fate}:"
     survey = asyncio.run(run_preflight(target))
     confirm(target, intro, [*target.list_writes("RUN_ID-"), f"each run uses {_describe_caps(plan)}"], confirmed, survey=survey)
 

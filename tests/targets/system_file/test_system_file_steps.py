@@ -8,6 +8,7 @@ import uuid
 
 import pytest
 
+from splitbrain.harness.clusters.attached.lasting_data import describe_lasting_data
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.secrets.masking import clear_secrets
 from splitbrain.targets.system_file.key_log import KeyLog
@@ -224,8 +225,7 @@ async def test_a_write_that_keeps_the_old_value_suits_only_write_once(store, tmp
 
 
 async def test_what_is_left_is_named(store, tmp_path):
-    (warning,) = await load_target(tmp_path).preflight(store.site)
-    assert warning == f"db.toml has no `cleanup`, so the run leaves its keys, which begin with {RUN}-"
+    assert describe_lasting_data(load_target(tmp_path), f"{RUN}-") == f"keys that begin with {RUN}- (db.toml has no `cleanup`)"
     with pytest.raises(UsageError, match=f"`cleanup` succeeds, but db1 still has .* with {RUN} in its name may be left"):
         await load_target(tmp_path, cleanup="'GET /kv/{key}'").set_up(store.site)
 
