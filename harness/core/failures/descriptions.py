@@ -64,7 +64,7 @@ NEW_ADDRESS = Description(
     details="""
     Docker gives a starting container the lowest free address, so a deployment can move a server. A placeholder container takes the
     primary's address, refuses connections, and notes who attempts them. The row is invalid if writes do not resume, a node does not rejoin,
-    two primaries remain, or a proxy still calls the old address after 65 s. If a failover begins during the few seconds for which the
+    two primaries remain, or a proxy still calls the old address after 75 s. If a failover begins during the few seconds for which the
     primary is away, the row also shows what the returning primary loses.
 
     The finding names who remembers the address. None of these fixes goes into `fix.yaml`:
@@ -73,6 +73,7 @@ NEW_ADDRESS = Description(
     |---|---|
     | HAProxy | a `resolvers` section, and `resolvers NAME` on each server |
     | nginx | `resolver 127.0.0.11 valid=10s`, and the server's name in a variable |
+    | ProxySQL | `mysql-monitor_local_dns_cache_ttl=10000`; by default it keeps an address for 5 minutes |
     | anything | `ipv4_address` for each server, on a network with a subnet |
 
     The row is not played if the primary has an `ipv4_address`, or if a single server has neither a known proxy nor a load through another
