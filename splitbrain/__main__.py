@@ -43,7 +43,7 @@ def entry() -> None:
             from splitbrain.harness.core.util.hangup import interrupt_on_hangup
 
             stack.enter_context(interrupt_on_hangup())
-        code = guarded(sys.argv[1:])
+        code = guarded(sys.argv[1:], is_recorded=must_clean_up and command != "heal")
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(OSError, ValueError):  # the reader has closed the pipe
                 stream.flush()
@@ -99,12 +99,17 @@ def _ignore_closed_pipe(stream: Any) -> Any:
     return io.TextIOWrapper(buffer, stream.encoding, stream.errors, line_buffering=stream.line_buffering or stream.write_through)
 
 
-def guarded(arguments: list[str]) -> int:
-    """Run the command line; the exit code."""
+def guarded(arguments: list[str], is_recorded: bool = False) -> int:
+    """Run the command line; the exit code. If it `is_recorded`, `heal` finds all that it creates."""
     try:
         from splitbrain.harness.cli.main import main
 
-        return main(arguments)
+        if not is_recorded:
+            return main(arguments)
+        from splitbrain.harness.core.util.command_record import record_command
+
+        with record_command():
+            return main(arguments)
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)
         return 130

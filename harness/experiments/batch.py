@@ -35,6 +35,7 @@ from splitbrain.harness.core.errors import (
     strip_error_prefix,
 )
 from splitbrain.harness.core.settings.compose_option import split_compose_files
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
 from splitbrain.harness.core.verdicts.undecided import Undecided
@@ -208,7 +209,7 @@ def run_in_subprocess(plan: Plan, html: bool = True, confirmed: bool = False) ->
     Outside the main thread, call this within `forward_signals`. `html` also writes report.html, which takes a quarter of a short run's CPU
     time. `confirmed` says that the user has agreed to the writes of a run by URL.
     """
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as scratch:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as scratch:
         path = Path(scratch) / "plan.toml"
         write_plan(plan, path)
         # The file has the URLs without their credentials, so they are passed as the user passed them: as arguments.

@@ -14,6 +14,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.store.plan import Plan
 
 SCHEDULE, FAILOVER_COUNT = "failover", 3
@@ -56,7 +57,7 @@ def measure_failovers(target: str, cluster: str, options: Mapping[str, Any], dec
     from splitbrain.harness.experiments.single_run import run_plan
     from splitbrain.harness.history.read import read_history
 
-    with tempfile.TemporaryDirectory(prefix="splitbrain-failover-") as store:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as store:
         plan = Plan(target, cluster=cluster, target_options=dict(options), schedule=SCHEDULE, seed=1, healthy=3.0, store=store)
         plan.time_limit = math.ceil(FAILOVER_COUNT * 10 * declared_s)
         run_end = run_plan(plan, quiet=True)

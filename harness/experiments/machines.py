@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SetupError, UsageError
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.core.util.private_folders import create_in_store
@@ -179,7 +180,7 @@ def _pack_arguments(
 
 def run_on_worker(arguments: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
     """Execute one run on a worker, in a temporary folder. Return the fields of a `WorkerResult`."""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as work_folder:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as work_folder:
         for name, data in files.items():
             (Path(work_folder) / name).parent.mkdir(exist_ok=True, parents=True)
             (Path(work_folder) / name).write_bytes(data)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import importlib
-import secrets
 import shutil
 import sys
 import traceback
@@ -37,6 +36,7 @@ from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.secrets.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.util.acknowledgement import answer_with
+from splitbrain.harness.core.util.command_record import create_run_id
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -106,7 +106,7 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
     runs.
     """
     with mark_run_as_live(), defer_hangup(False):  # this may be a confirming run within a sweep's check
-        run_id = secrets.token_hex(3)
+        run_id = create_run_id()
         folder = run.prepare(run_id)
         execute = partial(run.execute, folder, run_id)
         watch = partial(meanwhile, folder) if meanwhile else None

@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.toml_file import load_toml
 
@@ -158,7 +159,7 @@ def split_elements(text: str) -> list[str]:
 
 def run_tlc(spec: Spec, constants: Mapping[str, str], java: str, jar: Path) -> TlcResult:
     """Run TLC with these constants. It searches breadth first with one worker, so it always finds the same shortest counterexample."""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-spec-") as scratch:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as scratch:
         text = spec.file(".tla").read_text()
         (Path(scratch) / f"{spec.name}.tla").write_text(text)
         module = Path(scratch) / f"{WRAPPER_MODULE}.tla"

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.targets.database import import_library
 from splitbrain.targets.preflight_errors import AccessError
 from splitbrain.targets.tls import get_tls_files, get_verify_mode, uses_tls
@@ -235,7 +236,7 @@ def _open_private_file(content: bytes) -> Iterator[str]:
             in_memory.write(content)
             yield f"/proc/self/fd/{in_memory.fileno()}"
     else:
-        with tempfile.NamedTemporaryFile(buffering=0) as file:
+        with tempfile.NamedTemporaryFile(buffering=0, prefix=get_temporary_prefix()) as file:
             file.write(content)
             yield file.name
 

@@ -3,6 +3,9 @@
 Faults are undone automatically, by a watchdog or when their time limit (lease) expires. Containers, networks and stopped services need this
 command. Each cluster finds its leftovers by label. If the user names a run, a project or a place, nothing else is touched.
 
+A command's record tells which runs and copies belong together, and which processes and temporary files are the command's. Those
+processes are ended before anything else, since they may still create things.
+
 The first pass removes only what dead runs left, and names the live ones. With --all, a second pass then ends those.
 """
 
@@ -14,14 +17,17 @@ from functools import partial
 
 from splitbrain.harness.apps.recording.state.journal import list_journals
 from splitbrain.harness.apps.scenarios.stores.drivers import check_drivers
+from splitbrain.harness.cli.commands.heal_processes import end_children
 from splitbrain.harness.cli.commands.heal_scope import Scope, read_manifests
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
+from splitbrain.harness.clusters.docker.engine.context import find_engine_endpoint, is_same_engine
 from splitbrain.harness.clusters.survey.admission import can_ask, is_agreed
 from splitbrain.harness.clusters.url.session import describe_dead_run
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Say, Ssh
 from splitbrain.harness.core.settings.registry import list_registered
+from splitbrain.harness.core.util.command_record import CommandRecord, list_command_records
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.store.resolve import load_cluster_class
 
@@ -39,6 +45,7 @@ def heal_command(
     """Heal the runs of `scope`, the namespace of `pods`, the ssh hosts, or else this machine. Return 0 if nothing is left, otherwise 1."""
     healing = _Healing(ssh, pods, scope)
     needs_consent = can_ask() and not confirmed  # decided now, since closing the terminal later is no consent
+    healing.end_dead_commands()
     without_driver = healing.check_drivers() if healing.is_local else set()
     in_use = [name for name in healing.places if healing.heal_place(name, everyone=False)]
     if include_running and in_use and (not needs_consent or is_agreed("End the runs in progress that are listed above?")):
@@ -48,6 +55,7 @@ def heal_command(
     if healing.is_local:
         healing.heal_copies(confirmed, without_driver)  # after the containers have been started again
         healing.name_url_runs()
+        healing.conclude_commands()
     return healing.report()
 
 
@@ -63,6 +71,48 @@ class _Healing:
         self._removed = 0
         self._failed: dict[str, int] = {}  # by place; a second pass replaces the count of the first
         self._has_checked_all = True
+        self._unchecked_places: set[str] = set()
+        self._commands = [] if not self.is_local else list_command_records() if scope is None else scope.commands
+        self._dead_commands = [command for command in self._commands if not command.is_alive()]
+
+    def end_dead_commands(self) -> None:
+        """End what killed commands have left running, and remove their temporary files. Then add their runs and copies to the scope."""
+        for command in self._dead_commands:
+            killed, failed = end_children(command, self._log_escaped)
+            removed, left = command.remove_temporary_files()
+            for path in removed:
+                self._log_escaped(f"removed {path}")
+            for path in left:
+                self._log_escaped(f"{path} could not be removed")
+            self._removed += killed + len(removed)
+            self._failed[str(command.folder)] = failed + len(left)
+        if self._scope is not None:
+            self._scope.run_ids.update(*(command.read("id") for command in self._commands))
+
+    def conclude_commands(self) -> None:
+        """Name the commands that may still create things, or have used another Engine. If nothing is left, delete the records."""
+        for command in self._commands:
+            run_ids = command.read("id")
+            if command not in self._dead_commands and run_ids:
+                self.has_live_runs = True
+                if not any(LIVE_RUN_LINE.search(line) and run_id in line for line in self._printed for run_id in run_ids):
+                    self._log_escaped(f"the command of {_name_runs(command)} is still running, and may create more")
+        unchecked = [command for command in self._dead_commands if not self._has_checked_engines(command)]
+        if not any(self._failed.values()) and not self.has_live_runs:
+            for command in self._dead_commands:
+                if command not in unchecked:
+                    command.delete()
+
+    def _has_checked_engines(self, command: CommandRecord) -> bool:
+        """Return whether this heal has asked the command's Engine. If not, that is a failure, unless it has ended well and is not named."""
+        engines = command.read("engine") if command.read("id") else set()
+        if engines and "docker" not in self._unchecked_places:
+            engines = {url for url in engines if not is_same_engine(url, find_engine_endpoint().url)}
+        if engines and (self._scope is not None or not command.read("end")):
+            for url in sorted(engines):
+                self._log_escaped(f"the Engine of {_name_runs(command)} was not checked; heal again with DOCKER_HOST={url}")
+            self._failed["docker"] = self._failed.get("docker") or 1
+        return not engines
 
     def check_drivers(self) -> set[str]:
         """Name and return the runs whose data cannot be put back for lack of a driver. Their faults are healed all the same."""
@@ -92,6 +142,7 @@ class _Healing:
             is_needed = self._scope is not None and name in self._scope.clusters
             self._failed[name] = int(everyone or is_needed)
             self._has_checked_all = False
+            self._unchecked_places.add(name)
         return any(map(LIVE_RUN_LINE.search, self._printed[before:]))
 
     def heal_copies(self, confirmed: bool, skipped: set[str]) -> None:
@@ -159,6 +210,11 @@ class _Healing:
         self._log(escape_line(line))
 
 
+def _name_runs(command: CommandRecord) -> str:
+    run_ids = sorted(command.read("id"))  # those of runs and copies come first
+    return f"run {run_ids[0]}" + (f" and {len(run_ids) - 1} more" if len(run_ids) > 1 else "")
+
+
 def _choose_places(ssh: Ssh, pods: Attach, scope: Scope | None) -> dict[str, Heal]:
     """Return the place that the user named or, if there is none, each kind of cluster."""
     if pods.namespace:
@@ -170,8 +226,7 @@ def _choose_places(ssh: Ssh, pods: Attach, scope: Scope | None) -> dict[str, Hea
 
         return {"ssh": partial(heal_hosts, ssh)}
     if scope is not None:
-        run_ids = [*sorted(scope.run_ids), *sorted(scope.copy_ids)]
-        return {name: partial(_heal_runs, name, run_ids) for name in list_registered("clusters")}
+        return {name: partial(_heal_runs, name, scope) for name in list_registered("clusters")}
     return {name: partial(_heal_cluster, name) for name in list_registered("clusters")}
 
 
@@ -183,15 +238,11 @@ def _heal_cluster(name: str, everyone: bool, say: Say) -> tuple[int, int]:
     return counts
 
 
-def _heal_runs(name: str, run_ids: list[str], everyone: bool, say: Say) -> tuple[int, int]:
-    """Heal only these runs on one kind of cluster."""
+def _heal_runs(name: str, scope: Scope, everyone: bool, say: Say) -> tuple[int, int]:
+    """Heal only the runs of the scope on one kind of cluster."""
     cluster = load_cluster_class(name)
-    removed = failed = 0
-    for run_id in run_ids:
-        newly_removed, newly_failed = cluster.heal_named_run(run_id, everyone, say)
-        removed += newly_removed
-        failed += newly_failed
+    counts = cluster.heal_named_runs(scope.run_ids, everyone, say)
     for description in () if everyone else cluster.list_live_runs():
-        if set(run_ids).intersection(description.split()[:2]):
+        if scope.run_ids.intersection(description.split()[:2]):
             say(escape_line(f"{name}: kept {description}, which is in progress; --all ends it too"))
-    return removed, failed
+    return counts

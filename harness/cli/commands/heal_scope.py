@@ -1,4 +1,7 @@
-"""Turns the argument of `heal RUN` or `heal --compose PROJECT` into the ids of the runs that may be touched."""
+"""Turns the argument of `heal RUN` or `heal --compose PROJECT` into the ids of the runs that may be touched.
+
+A run stands for all that its command has created, which the command's record lists (`core/util/command_record.py`).
+"""
 
 from __future__ import annotations
 
@@ -21,8 +24,9 @@ from splitbrain.harness.core.events.projects import CopyAttached
 from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.settings.compose_option import split_compose_files
 from splitbrain.harness.core.settings.urls import is_url
+from splitbrain.harness.core.util.command_record import CommandRecord, list_command_records
 from splitbrain.harness.run.preparation.project_files import settle_project_files
-from splitbrain.harness.store.assessment import list_part_folders
+from splitbrain.harness.store.assessment import PARTS_FOLDER
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan, check_attach, read_plan
@@ -37,10 +41,11 @@ class Scope:
     """What a heal is limited to.
 
     title     how messages name it, such as "run 3f9a1c"
+    run_ids   those of its runs and copies
     clusters  the kinds of cluster that its runs are known to have used
     unhealed  a line for each run that concerns it, but needs another command
     notes     other lines to print
-    copy_ids  the disposable copies to remove after the runs
+    commands  the records of the commands that have made them
     """
 
     title: str
@@ -48,7 +53,7 @@ class Scope:
     clusters: set[str] = field(default_factory=set)
     unhealed: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    copy_ids: set[str] = field(default_factory=set)
+    commands: list[CommandRecord] = field(default_factory=list)
 
 
 def select_scope(plan: Plan) -> Scope | None:
@@ -87,7 +92,13 @@ def select_copies(file: str) -> Scope:
     copy_ids = find_copies(file)
     projects = {f"sb-{copy_id}" for copy_id in copy_ids}
     run_ids = {run_id for run_id, attachment in read_project_runs().runs.items() if attachment.projects and attachment.projects <= projects}
-    return Scope(f"the copies of {file}", run_ids, {"docker"}, copy_ids=copy_ids)
+    commands = [each for each in list_command_records() if os.path.realpath(file) in each.read("compose file") or _died_early(each)]
+    return Scope(f"the copies of {file}", run_ids | copy_ids, {"docker"}, commands=commands)
+
+
+def _died_early(command: CommandRecord) -> bool:
+    """Return whether a command was killed before it had chosen its Compose file. It can have left only temporary files."""
+    return not (command.has_processes() or command.read("compose file") or command.read("id"))
 
 
 def select_run(name: str, store: Path) -> Scope:
@@ -98,12 +109,11 @@ def select_run(name: str, store: Path) -> Scope:
     else:
         folders = _find_run_folders(name, store)
         run_ids = {_read_run_id(folder) for folder in folders}
-    parts = [part for folder in folders for part in list_part_folders(folder)]  # each row of an assessment has an id of its own
-    folders += parts
-    run_ids |= {_read_run_id(part) for part in parts}
-    scope = Scope(f"run {', '.join(sorted(run_ids))}", set(run_ids))
+    scope = Scope(f"run {', '.join(sorted(run_ids))}", run_ids, commands=_find_commands(run_ids))
+    recorded = {run_id for command in scope.commands for run_id in command.read("id")}
     for folder in folders:
-        _add_plan(scope, folder)
+        _add_stored_run(scope, folder, is_recorded=_read_run_id(folder) in recorded)
+    run_ids = scope.run_ids | recorded
     if any(record.run_id in run_ids for record in list_records(RECORDS_FOLDER)):
         scope.clusters.add("kubernetes")
     if not folders:
@@ -114,6 +124,10 @@ def select_run(name: str, store: Path) -> Scope:
             with contextlib.suppress(SetupError):  # healing reports that no Engine answers
                 scope.run_ids |= find_halting_runs(manifest.containers)
     return scope
+
+
+def _find_commands(run_ids: set[str]) -> list[CommandRecord]:
+    return [command for command in list_command_records() if run_ids & command.read("id")]
 
 
 def _find_run_folders(name: str, store: Path) -> list[Path]:
@@ -133,7 +147,7 @@ def _read_run_id(folder: Path) -> str:
     return run_id
 
 
-def _add_plan(scope: Scope, folder: Path) -> None:
+def _add_stored_run(scope: Scope, folder: Path, is_recorded: bool) -> None:
     """Note where a stored run took place. Its hosts are not contacted, since the folder may come from someone else."""
     try:
         plan = read_plan(folder / "plan.toml", of_run=True, locate=False)
@@ -141,12 +155,26 @@ def _add_plan(scope: Scope, folder: Path) -> None:
         scope.notes.append(f"only this machine is checked, because the run's plan cannot be read: {error.seen}")
         return
     scope.clusters.add(plan.cluster)
-    if plan.compose_files:
-        named = {copy.id for copy in read_events(folder / "events.jsonl").select(CopyAttached)}
-        scope.copy_ids |= set(filter(RUN_ID.fullmatch, named))
+    if not is_recorded:
+        _add_unrecorded_run(scope, folder, plan)
     if plan.ssh_hosts:
         command = shlex.join(["splitbrain", "heal", "--ssh-hosts", ",".join(plan.ssh_hosts)])
         scope.unhealed.append(f"the hosts of run {_read_run_id(folder)} were not checked; to heal all dead runs there: {command}")
+
+
+def _add_unrecorded_run(scope: Scope, folder: Path, plan: Plan) -> None:
+    """Add the rows and copies that the folder of a run names. Its command has no record, as in an earlier release or for another user."""
+    runs = [folder, *(file.parent for file in folder.glob(f"**/{PARTS_FOLDER}/*/plan.toml"))]
+    named = {run.name.rpartition("-")[2] for run in runs}
+    if plan.compose_files:
+        named |= {copy.id for run in runs for copy in read_events(run / "events.jsonl").select(CopyAttached)}
+    scope.run_ids |= set(filter(RUN_ID.fullmatch, named))
+    with contextlib.suppress(SetupError):  # healing reports that no Engine answers
+        # No folder names a copy on which no row has begun. But another command may have kept that copy on purpose.
+        abandoned = find_copies(plan.compose_files[0], only_abandoned=True) if plan.compose_files else set()
+        for copy_id in sorted(abandoned - scope.run_ids):
+            if not _find_commands({copy_id}):
+                scope.unhealed.append(f"kept the copy {copy_id}, which may be this run's; `splitbrain heal {copy_id}` removes it")
 
 
 def select_project(name: str) -> Scope:
@@ -179,6 +207,7 @@ def select_project(name: str) -> Scope:
     if project not in found.list_projects():
         available = ", ".join(sorted(found.list_projects())) or "none"
         scope.notes.append(f"no container or record names the project {project}; known projects: {available}")
+    scope.commands = _find_commands(scope.run_ids)
     return scope
 
 

@@ -6,7 +6,6 @@ There is no load, no fault and no history. The database is reached, guarded and 
 from __future__ import annotations
 
 import asyncio
-import secrets
 import signal
 import sys
 import time
@@ -24,6 +23,7 @@ from splitbrain.harness.core.protocols.isolation import IsolationTable, Measures
 from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.secrets.masking import mask
+from splitbrain.harness.core.util.command_record import create_run_id
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.private_folders import create_private_folder
@@ -57,7 +57,7 @@ def isolation_command(plan: Plan, options: Mapping[str, Any]) -> int:
         raise UsageError(f"--isolation-table needs {SUPPORTED}, not {plan.target}", way_out="omit it to test this system under load")
     if not plan.urls:
         plan = _admit_project(plan, bool(options.get("yes")))
-    target, run_id, store = make_target(plan), secrets.token_hex(3), Path(plan.store)
+    target, run_id, store = make_target(plan), create_run_id(), Path(plan.store)
     folder = store / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-isolation-{target.name}-{run_id}"
     with report_write_errors(store, "nothing was touched"):
         create_private_folder(store)

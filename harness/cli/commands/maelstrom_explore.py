@@ -27,6 +27,7 @@ from splitbrain.harness.core.errors import (
     format_error,
     summarize_error,
 )
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.platforms import require_linux
 from splitbrain.harness.core.verdicts.rulings import Doubt, Ruling, decide
@@ -80,7 +81,7 @@ def explore_command(plan: Plan, options: Mapping[str, Any]) -> int:
     setup.target.recipe()  # raises if the node program is missing
     loss = DEFAULT_LOSS if options["loss"] < 0 else options["loss"]
     quiet = options["quiet"] or options["json"]
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as folder:
         result_file = Path(folder) / "found.json"
         code = setup.cluster.enclose(
             lambda: _explore_and_shrink(setup, options["explore"], Order(plan.seed, options["operations"], loss), result_file, quiet)

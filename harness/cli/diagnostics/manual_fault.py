@@ -12,7 +12,6 @@ import contextlib
 import logging
 import os
 import random
-import secrets
 import signal
 import tempfile
 import time
@@ -43,6 +42,7 @@ from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.protocols.target import Target, node_names
 from splitbrain.harness.core.settings.registry import find
+from splitbrain.harness.core.util.command_record import create_run_id, get_temporary_prefix
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class
@@ -105,7 +105,7 @@ class ManualFault:
     def __init__(self, plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], lasts_s: float, view: FaultView) -> None:
         self.plan, self.line, self.requested_nodes, self.lasts_s, self.view = plan, dict(line), list(nodes), lasts_s, view
         self.seed = plan.seed or random.SystemRandom().randrange(1, 1 << 31)
-        self.run_id = secrets.token_hex(3)
+        self.run_id = create_run_id()
         self.stop = asyncio.Event()
         self.result = FaultResult(str(line["fault"]), {})
         self.surveyed: Mapping[str, Hazards] = {}  # container -> what a fault could destroy there
@@ -115,7 +115,7 @@ class ManualFault:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._interrupt)
-        with tempfile.TemporaryDirectory(prefix="splitbrain-by-hand-", ignore_cleanup_errors=True) as scratch:
+        with tempfile.TemporaryDirectory(prefix=get_temporary_prefix(), ignore_cleanup_errors=True) as scratch:
             logging.basicConfig(filename=Path(scratch) / "harness.log", level=logging.INFO)
             cluster = load_cluster_class(self.plan.cluster)(self._build_spec(Path(scratch)))
             try:

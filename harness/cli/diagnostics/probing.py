@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import secrets
 import signal
 import subprocess
 import sys
@@ -33,6 +32,7 @@ from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.settings.registry import find, list_registered
+from splitbrain.harness.core.util.command_record import create_run_id, get_temporary_prefix
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,
@@ -151,13 +151,13 @@ def main(name: str) -> int:
 
 async def _probe(cls: Any, attach: Attach) -> dict[str, Any]:
     target = EmptyTarget({"ready_timeout": 5.0, "T": None})
-    with tempfile.TemporaryDirectory(prefix="splitbrain-doctor-", ignore_cleanup_errors=True) as scratch:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix(), ignore_cleanup_errors=True) as scratch:
         cluster = cls(
             ClusterSpec(
                 target=target,
                 options=target.opt,
                 nodes=[Node("n1", 0)],
-                run_id=secrets.token_hex(3),
+                run_id=create_run_id(),
                 logs=Path(scratch) / "logs",
                 work=Path(scratch) / "work",
                 emit=lambda event: None,

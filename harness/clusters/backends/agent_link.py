@@ -20,6 +20,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.util.command_record import list_inherited_locks
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 LEASE_RENEWAL_S, LEASE_S = 0.5, 9.0
@@ -54,6 +55,8 @@ class AgentLink:
         """Start the heartbeat process and the agent, which inherits the file descriptors in `keep`. Raise OSError on failure."""
         pipe = asyncio.subprocess.PIPE
         command = [sys.executable, "-I", "-u", str(HEARTBEAT_SCRIPT), "--", *argv]
+        if argv[0] == sys.executable:  # another program, such as kubectl, would hand the lock to a browser that it opens for a login
+            keep = [*keep, *list_inherited_locks()]
         self._process = await asyncio.create_subprocess_exec(
             *command, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, limit=LINE_LIMIT, pass_fds=keep
         )

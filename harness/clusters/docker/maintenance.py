@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from splitbrain.harness.clusters.docker.cleanup import leftovers
 from splitbrain.harness.clusters.docker.engine import images
@@ -31,7 +31,7 @@ class DockerMaintenance(ClusterDefaults):
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
         """Remove leftovers of dead runs, and undo their faults."""
-        return leftovers.heal(everyone, say)
+        return leftovers.heal_until_clean(everyone, say)
 
     @classmethod
     def list_live_runs(cls) -> list[str]:
@@ -41,7 +41,12 @@ class DockerMaintenance(ClusterDefaults):
     @classmethod
     def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
         """Undo the faults and remove the leftovers of one run."""
-        return leftovers.heal(even_if_live, say, only=run_id)
+        return cls.heal_named_runs([run_id], even_if_live, say)
+
+    @classmethod
+    def heal_named_runs(cls, run_ids: Collection[str], even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Undo the faults and remove the leftovers of these runs, and then of these copies."""
+        return leftovers.heal_until_clean(even_if_live, say, only=run_ids) if run_ids else (0, 0)
 
     @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:

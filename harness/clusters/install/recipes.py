@@ -30,6 +30,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.core.util.platforms import is_linux, require_linux
 
@@ -217,7 +218,7 @@ def _find_unpacked(name: str, apt: Sequence[str], offline: bool, say: Say, here:
 
 def _unpack_packages(apt: Sequence[str], destination: Path) -> None:
     """Download and unpack packages. If apt's package lists are missing or old, fetch private ones, which needs no root."""
-    with tempfile.TemporaryDirectory(dir=destination.parent) as scratch:
+    with tempfile.TemporaryDirectory(dir=destination.parent, prefix=get_temporary_prefix(destination.parent)) as scratch:
         debs, lists = Path(scratch) / "debs", Path(scratch) / "lists"
         debs.mkdir()
         (lists / "partial").mkdir(parents=True)
@@ -287,7 +288,7 @@ def _list_platform_options(machine: str) -> list[str]:
 
 
 def _unzip_wheel(wheel: Wheel, machine: str, destination: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=destination.parent) as scratch:
+    with tempfile.TemporaryDirectory(dir=destination.parent, prefix=get_temporary_prefix(destination.parent)) as scratch:
         options = ["--no-deps", "--only-binary=:all:", "--no-input", "--disable-pip-version-check", "--no-cache-dir", "-q"]
         result = _run(
             [sys.executable, "-m", "pip", "download", *options, *_list_platform_options(machine), "-d", scratch, wheel.requirement]

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from splitbrain.harness.clusters.kubernetes.kubectl import REQUEST_TIMEOUT_S, TIMEOUT_EXIT_CODE, Kubectl
 from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.deadlines import Deadline
 
 LOOPBACK, POLL_INTERVAL_S = "127.0.0.1", 0.02
@@ -45,7 +46,7 @@ class PodForward:
         words = ("port-forward", f"pod/{self._pod}", f"--address={LOOPBACK}", *(f":{port}" for port in sorted(ports)))
         argv, deadline = ["sh", "-c", EXIT_ON_EOF_SCRIPT, "sh", *self._kubectl.argv(*words)], Deadline(REQUEST_TIMEOUT_S)
         # kubectl prints a line for each connection, which would fill a pipe.
-        with tempfile.NamedTemporaryFile(prefix="splitbrain-forward-") as output:
+        with tempfile.NamedTemporaryFile(prefix=get_temporary_prefix()) as output:
             process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True)
             self._processes.append(process)
             while True:

@@ -27,6 +27,7 @@ import paramiko
 from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Ssh
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 SSH_QUERY_TIMEOUT_S = 20.0  # long, because the user's `Match exec` may be slow
 SYSTEM_CONFIG = "/etc/ssh/ssh_config"
@@ -118,7 +119,7 @@ def _query_ssh(host: Host, user: str) -> RawOptions | None:
     try:
         with contextlib.ExitStack() as stack:
             if home_folder != _passwd_home():  # ssh would read the files of another home, so it gets them explicitly
-                file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix="splitbrain-ssh-", errors="surrogateescape"))
+                file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix=get_temporary_prefix(), errors="surrogateescape"))
                 file.write(_config_text(home_folder))
                 file.flush()
                 temporary_config = file.name

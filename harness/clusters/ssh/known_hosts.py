@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.ssh import certificate as certificates
 from splitbrain.harness.clusters.ssh.certificate import CERTIFICATE_SUFFIX, Certificate, matches_pattern
 from splitbrain.harness.clusters.ssh.config import Settings
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 NOTHING_SENT = "nothing was sent to it"
 ALGORITHMS = ("ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521", "rsa-sha2-512", "rsa-sha2-256")
@@ -256,7 +257,7 @@ def _in_revoked_file(path: Path, keys: Sequence[bytes]) -> str:
     if not content.startswith(KRL_MAGIC):
         listed = {word for line in content.decode(errors="replace").splitlines() for word in line.split()}
         return f"it is in {path}" if any(base64.b64encode(key).decode() in listed for key in keys) else ""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-ssh-") as folder:
+    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as folder:
         files = [os.path.join(folder, f"{number}.pub") for number in range(len(keys))]
         for file, key in zip(files, keys, strict=True):
             kind = key[4 : 4 + int.from_bytes(key[:4])].decode(errors="replace")

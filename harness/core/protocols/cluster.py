@@ -216,6 +216,12 @@ class ClusterDefaults(Defaults, Protocol):
         raise SetupError("this kind of cluster cannot heal a single run")
 
     @classmethod
+    def heal_named_runs(cls, run_ids: Collection[str], even_if_live: bool, say: Say) -> tuple[int, int]:
+        """Like `heal_named_run`, for all runs and copies of one command. Override it if their order matters, or a search is slow."""
+        counts = [cls.heal_named_run(run_id, even_if_live, say) for run_id in sorted(run_ids)]
+        return sum(removed for removed, _ in counts), sum(failed for _, failed in counts)
+
+    @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Like `heal_leftovers`, for one run whose process has crashed."""
         return 0, 0

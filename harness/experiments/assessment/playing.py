@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 import traceback
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,6 +12,7 @@ from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.acknowledgement import answer_with
+from splitbrain.harness.core.util.command_record import create_run_id
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -102,7 +102,7 @@ class Assessment:
     def play(self) -> RunEnd:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
         plan = self.make_plan()
-        folder = create_run_folder(Path(plan.store), plan, secrets.token_hex(3))
+        folder = create_run_folder(Path(plan.store), plan, create_run_id())
         wishes = self._request.plan
         logbook = self.logbook = Logbook(folder, self._record, self._quiet, wishes.stop_on_anomaly, bool(wishes.selected_failures))
         logbook.say(f"run {folder.name}, seed {plan.seed}: each failure alone, on a healthy system")

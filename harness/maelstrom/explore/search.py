@@ -18,6 +18,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.generators.rng import mix64
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.maelstrom.explore.check import Finding, play_and_check
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation, WakeStatistics
@@ -58,7 +59,7 @@ class OrderPlayer:
 
     def play(self, order: Order) -> OrderOutcome:
         """Play and check one order, with freshly started programs."""
-        with tempfile.TemporaryDirectory(prefix="splitbrain-order-", ignore_cleanup_errors=True) as folder:
+        with tempfile.TemporaryDirectory(prefix=get_temporary_prefix(), ignore_cleanup_errors=True) as folder:
             simulation = Simulation(self.setup, order, Path(folder), self.wake_statistics, self.starter)
             try:
                 execution, finding = play_and_check(simulation, self.settle_s)
@@ -121,7 +122,7 @@ def search_orders(
     # Each order's seed is a hash of the base seed and its number, shifted so that it fits a signed 64-bit integer.
     candidates = (Order(mix64(base.seed * 1_000_003 + number) >> 2, base.operations, base.loss) for number in range(orders))
     with (
-        tempfile.TemporaryDirectory(prefix="splitbrain-orders-", ignore_cleanup_errors=True) as temp_folder,
+        tempfile.TemporaryDirectory(prefix=get_temporary_prefix(), ignore_cleanup_errors=True) as temp_folder,
         fork.Pool(cores, _init_worker, (setup, settle_s, fork.Value("i", 0), temp_folder)) as pool,
     ):
         for outcome in pool.imap(_play, candidates):

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.compose.program import Compose
-from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_options
 from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -56,7 +56,7 @@ class Project:
 
     def resolve_with(self, override: str) -> Model:
         """Return the resolved project with an override of this content."""
-        with tempfile.TemporaryDirectory(dir=choose_scratch_folder()) as folder:
+        with tempfile.TemporaryDirectory(**choose_scratch_options()) as folder:
             file = Path(folder, "fix.yaml")
             file.write_text(override, encoding="utf-8")
             source = replace(self.source, files=(*self.source.files, str(file)))
@@ -71,7 +71,7 @@ class Project:
         if "$" not in path:
             return path
         service = {"image": "none", "labels": {"path": f"={path}"}}  # the prefix keeps it a string
-        with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
+        with tempfile.NamedTemporaryFile("w", suffix=".json", **choose_scratch_options()) as question:
             json.dump({"services": {"question": service}}, question)
             question.flush()
             source = CopySource((question.name,), env_files=tuple(filter(os.path.isfile, env_files)), project_directory=self.source.folder)

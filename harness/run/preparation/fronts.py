@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import secrets
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
@@ -32,6 +31,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.records.fronts import Front, Fronts, ProxyContainer, Way
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.command_record import create_run_id
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.proxies import PROXIES
 from splitbrain.harness.core.util.user_code import call_hook
@@ -124,7 +124,7 @@ async def _open_system(project: Project, system: SystemReport, options: Mapping[
     instances = {node: instance for node, instance in detected.instances.items() if project.seen[node].name in members}
     target = create_target(load_target_class(system.target), DetectedSystem(system.target, instances), options)
     site = await project.site(instances, target.ports, target.opt)
-    site.run_id = secrets.token_hex(3)
+    site.run_id = create_run_id()
     await settle_logins(target, site, is_copy=True)
     return target, site
 

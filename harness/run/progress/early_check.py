@@ -21,6 +21,7 @@ import msgspec
 
 from splitbrain.harness.core.events.run import EarlyViolation
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.statuses import STATUS_FILE
 
@@ -38,7 +39,10 @@ async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool], pau
     check starts immediately.
     """
     was_suspected = False
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_CheckerProcess(folder, Path(copy))) as checker:
+    with (
+        tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as copy,
+        contextlib.closing(_CheckerProcess(folder, Path(copy))) as checker,
+    ):
         while True:
             begun = clock.monotonic()
             violation = await checker.ask()

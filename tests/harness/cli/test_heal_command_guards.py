@@ -13,7 +13,7 @@ from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
 from splitbrain.harness.clusters.kubernetes import maintenance
 from splitbrain.harness.clusters.ssh import leftovers as on_hosts
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.protocols.cluster import Attach, Ssh
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterDefaults, Ssh
 
 HOSTS = Ssh(hosts=("a",))
 PODS = Attach(namespace="shop")
@@ -37,6 +37,9 @@ class Place:
         if isinstance(result, Exception):
             raise result
         return result
+
+    def heal_named_runs(self, run_ids, everyone, say):
+        return ClusterDefaults.heal_named_runs.__func__(self, run_ids, everyone, say)
 
     def heal_leftovers(self, everyone, say):
         return self.heal_named_run("", everyone, say)
@@ -71,6 +74,7 @@ def world(monkeypatch, capsys):
     monkeypatch.setattr(command, "is_agreed", world.ask)
     monkeypatch.setattr(command, "list_journals", lambda: list(map(Path, world.copies)))
     monkeypatch.setattr(command, "read_manifests", lambda: world.manifests)
+    monkeypatch.setattr(command, "list_command_records", list)
     monkeypatch.setattr(command, "list_records", lambda: world.records)
     monkeypatch.setattr(command, "check_drivers", check_drivers)
     monkeypatch.setattr(command, "describe_dead_run", lambda record, where: f"run {record.run_id} may have left data {where}")

@@ -30,7 +30,7 @@ def touched(monkeypatch, tmp_path):
     seen = SimpleNamespace(docker=[], data=[])
 
     def heal_docker(everyone, say, only):
-        seen.docker.append(only)
+        seen.docker += sorted(only)
         return 1, 0
 
     def heal_data(is_confirmed, say, run_ids):
@@ -40,7 +40,7 @@ def touched(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr(heal_command, "list_registered", lambda group: ["docker"])
-    monkeypatch.setattr(leftovers, "heal", heal_docker)
+    monkeypatch.setattr(leftovers, "heal_until_clean", heal_docker)
     monkeypatch.setattr(leftovers, "list_live_runs", lambda: ["run ffffff at unix:// (attached to lone)"])
     monkeypatch.setattr(healing, "heal_data", heal_data)
     monkeypatch.setattr(heal_scope, "read_project_runs", lambda: ProjectRuns(CONTAINERS))

@@ -50,7 +50,7 @@ def engine(monkeypatch):
     def run_once(given, command, labels, image):
         assert (given, command[0], labels[ROLE], image) == (engine, "python3", "once", "helper")
         if command[1] == "-c":
-            return SimpleNamespace(out=json.dumps({"nftables": [{"metainfo": {}}, *({"table": table} for table in engine.tables)]}))
+            return SimpleNamespace(code=0, out=json.dumps({"nftables": [{"metainfo": {}}, *({"table": table} for table in engine.tables)]}))
         engine.steps.append(tuple(command[3:]))
         return SimpleNamespace(out=engine.answer, err="it crashed\n")
 

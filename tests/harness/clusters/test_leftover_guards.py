@@ -43,7 +43,7 @@ def test_only_dead_runs_are_removed_from_docker_unless_all_are_asked_for(engine,
         engine.add(kind, run)
     assert on_docker.list_live_runs() == ["run kept at the socket", "run live at the socket (attached to db, sb-kept-n1)"]
     assert [on_docker.attached_by_other_runs(engine, run) for run in ("live", "dead")] == [set(), {"db", "sb-kept-n1"}]
-    run_heal(on_docker.heal, everyone, only=only)
+    run_heal(on_docker.heal, everyone, only=only.split())
     assert [step[1] for step in engine.steps if step[0] == "remove"] == removed
 
 
@@ -88,7 +88,7 @@ def test_the_record_is_kept_while_anything_is_left(engine, attribute, value, pro
 
 def test_an_error_of_docker_is_a_failure_with_the_command_to_repeat(engine):
     engine.api.networks = MagicMock(side_effect=SetupError("it is busy"))
-    counts, (said,) = run_heal(on_docker.heal, False, only="a1")
+    counts, (said,) = run_heal(on_docker.heal, False, only=["a1"])
     assert counts == (0, 1) and "docker: it is busy" in said and "run `splitbrain heal a1` again" in said
 
 
@@ -109,6 +109,42 @@ def test_a_crashed_run_first_gets_time_to_heal_itself(engine, monkeypatch, role,
     engine.add("containers", "a1", role)
     on_docker.heal_crashed("a1", print)
     assert len(pauses) / 2 == waited_s
+
+
+@pytest.mark.parametrize(("late_objects", "counts"), [(0, (1, 0)), (2, (3, 0)), (9, (4, 1))])
+def test_what_appears_during_a_pass_is_removed_by_the_next(engine, monkeypatch, late_objects, counts):
+    late, remove_run = list(range(late_objects)), on_docker.remove_run
+
+    def remove_too_early(given, run):
+        result = remove_run(given, run)
+        if late:
+            engine.add("containers", run, role=f"node {late.pop()}")
+        return result
+
+    monkeypatch.setattr(on_docker, "remove_run", remove_too_early)
+    engine.add("containers", "dead")
+    assert run_heal(on_docker.heal_until_clean, False)[0] == counts
+
+
+def test_tables_that_cannot_be_listed_are_a_failure(engine, monkeypatch):
+    monkeypatch.setattr(on_docker, "run_once", lambda *given, image: SimpleNamespace(code=124, out="", err="it timed out"))
+    assert run_heal(on_docker.heal, False)[0] == (0, 1)
+
+
+def test_the_table_of_a_copy_leads_to_its_disks_after_its_records_were_pruned(engine, monkeypatch):
+    engine.tables = [{"family": "inet", "name": "splitbrain_copy_a0"}]
+    engine.add("containers", "b1")
+    monkeypatch.setattr(on_docker, "free_loop_devices", lambda given, run: engine.steps.append(("disks", run)) or (1, []))
+    monkeypatch.setattr(on_docker, "remove_firewall", lambda given, run: engine.steps.append(("table", run)) or "")
+    assert run_heal(on_docker.heal, False, only=["a0", "b1"])[0] == (3, 0)
+    assert engine.steps == [("remove", "b1"), ("remove", "a0"), ("disks", "a0"), ("table", "a0")]
+
+
+def test_a_private_folder_that_stays_is_a_failure(engine, tmp_path):
+    (folder := tmp_path / "splitbrain-copy-a0").symlink_to(tmp_path)
+    engine.add("volumes", "a0", role="copy")
+    engine.objects["volumes"][0]["splitbrain.folder"] = str(folder)
+    assert run_heal(on_docker.heal, False)[0] == (1, 1)
 
 
 FORGET = "to leave the data and forget this run: docker volume rm record"

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker.cleanup import leftover_data
 from splitbrain.harness.clusters.docker.cleanup import leftovers as on_docker
-from splitbrain.harness.clusters.docker.engine.engine import ROLE, RUN
+from splitbrain.harness.clusters.docker.engine.engine import RUN, run_labels
 from splitbrain.harness.clusters.docker.engine.images import AGENT
 from splitbrain.harness.clusters.kubernetes.faults import leftovers as on_kubernetes
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import CONTAINER, NAMESPACE_LABEL, RUN_LABEL, START_TIMEOUT_S
@@ -37,12 +37,11 @@ def test_stopped_containers_count_as_leftovers(engine):
 def test_the_agent_runs_isolated_under_an_id_of_its_own_for_the_processes_of_every_container(engine, monkeypatch):
     engine.add("containers", "dead", attached="db,web")
     monkeypatch.setattr(on_docker, "run_once", run_once := MagicMock(wraps=on_docker.run_once))
-    monkeypatch.setattr(on_docker, "run_labels", lambda *given: {ROLE: given[2], "given": given})
     monkeypatch.setattr(on_docker, "remove_leftover_data", remove_data := MagicMock(return_value=([], [])))
     run_heal(on_docker.heal, False)
     commands = [["python3", "-c", on_docker.LIST_TABLES_SCRIPT], ["python3", "-I", AGENT, "heal", "dead", "2", "3"]]
     assert [each.args[1] for each in run_once.mock_calls] == commands
-    assert [each.args[2]["given"] for each in run_once.mock_calls] == [(f"once{os.getpid()}", 0, "once")] * 2
+    assert [each.args[2] for each in run_once.mock_calls] == [run_labels(f"once{os.getpid()}", 0, "once")] * 2
     remove_data.assert_called_once_with(engine, "dead", ["db", "web"])
 
 
@@ -67,7 +66,7 @@ def test_failures_of_all_runs_are_added_and_lasting_damage_is_named(engine, monk
     engine.add("containers", "a0", is_alive=True)
     monkeypatch.setattr(on_docker, "remove_run", lambda given, run: (0, ["a network is busy"]))
     monkeypatch.setattr(on_docker, "describe_damage", lambda objects: "a file is damaged" if objects[0][RUN] == "b2" else "")
-    monkeypatch.setattr(on_docker, "run_once", lambda *given, image: SimpleNamespace(out="", err="a" + "b" * 200))
+    monkeypatch.setattr(on_docker, "run_once", lambda *given, image: SimpleNamespace(code=0, out="", err="a" + "b" * 200))
     assert run_heal(on_docker.heal, False) == (
         (0, 3),
         [
@@ -98,7 +97,7 @@ def test_a_crashed_run_gets_three_rounds_and_only_the_last_one_is_reported(engin
     rounds = iter([1, 2, 3])
 
     def heal(everyone, say, only):
-        say(f"round {(number := next(rounds))} for {only}")
+        say(f"round {(number := next(rounds))} for {only[0]}")
         return 10 * number, number
 
     engine.add("containers", "a1")

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import secrets
 import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
@@ -34,6 +33,7 @@ from splitbrain.harness.core.protocols.cluster import Attach, Completed, Exclude
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util.command_record import create_run_id
 
 _announced: set[str] = set()  # a project that is starting is inspected many times
 
@@ -98,7 +98,7 @@ async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[P
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
     is_copy = attach.copy is not None
-    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid(), is_copy=is_copy)
+    endpoints = Endpoints(engine, create_run_id(), os.getpid(), is_copy=is_copy)
     try:
         _announce_engine(engine)
         if must_run:

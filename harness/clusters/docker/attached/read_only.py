@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import secrets
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
@@ -19,6 +18,7 @@ from splitbrain.harness.clusters.docker.network.inspector import Inspector
 from splitbrain.harness.clusters.survey.client_site import ClientSite
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.util.command_record import create_run_id
 
 
 @contextlib.asynccontextmanager
@@ -28,7 +28,7 @@ async def open_containers(attach: Attach, ports: Sequence[int], options: Mapping
     `ours` means that a run created the containers, so they keep the node names of that run.
     """
     engine = await asyncio.to_thread(Engine)
-    endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
+    endpoints = Endpoints(engine, create_run_id(), os.getpid())
     try:
         nodes = await asyncio.to_thread(find_nodes, engine, attach, False, ours)
         with engine.translate_errors("inspecting the containers"):

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import shutil
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from docker.errors import NotFound
@@ -21,10 +20,19 @@ from splitbrain.harness.clusters.docker.cleanup.damage import describe_damage
 from splitbrain.harness.clusters.docker.cleanup.leftover_data import remove_leftover_data
 from splitbrain.harness.clusters.docker.cleanup.marker import COPY_ROLE, remove_private_folder
 from splitbrain.harness.clusters.docker.cleanup.removal import remove_run
-from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import (
+    ATTACHED,
+    LABEL,
+    ROLE,
+    RUN,
+    Engine,
+    is_owner_alive,
+    make_once_labels,
+)
 from splitbrain.harness.clusters.docker.engine.helper import RESIDENT_ROLE, run_once
 from splitbrain.harness.clusters.docker.engine.images import AGENT, BASE, helper_tag
-from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
+from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image, free_loop_devices
+from splitbrain.harness.clusters.docker.network.firewall import FIREWALL_ROLE, TABLE_PREFIX, remove_firewall
 from splitbrain.harness.clusters.docker.network.inspector import Inspector
 from splitbrain.harness.clusters.docker.nodes import record as docker_record
 from splitbrain.harness.clusters.docker.nodes.stop_claims import RECORD_ROLE
@@ -41,18 +49,30 @@ LIST_TABLES_SCRIPT = (
 )
 
 
-def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+def heal_until_clean(everyone: bool, say: Say, only: Collection[str] = ()) -> tuple[int, int]:
+    """Like `heal`, but again until a pass finds nothing: the Engine may still be creating what a killed process has asked for."""
+    removed = 0
+    for _ in range(MAX_HEAL_ROUNDS + 1):
+        removed_now, failed = heal(everyone, say, only)
+        removed += removed_now
+        if failed or not removed_now:
+            return removed, failed
+    say(format_error("docker: new leftovers keep appearing\nhint: end the command that creates them, and heal again"))
+    return removed, 1
+
+
+def heal(everyone: bool, say: Say, only: Collection[str] = ()) -> tuple[int, int]:
     """Remove the leftovers of runs whose owner is dead, or with `everyone` of all runs. Return the counts (removed, failed).
 
-    `only` restricts this to one run id. Raise SetupError if no Engine answers.
+    `only` restricts this to some run ids. Raise SetupError if no Engine answers.
     """
     engine = Engine()
     try:
         with engine.translate_errors("looking for leftovers"):
             return _heal(engine, everyone, say, only)
     except SplitbrainError as error:  # an error after connecting, for example because of a concurrent heal
-        command = f"splitbrain heal {only}".strip()
-        say(format_error(f"docker: {error.seen}\nhint: run `{command}` again"))
+        command = "this command" if len(only) > 1 else f"`{' '.join(['splitbrain heal', *only])}`"
+        say(format_error(f"docker: {error.seen}\nhint: run {command} again"))
         return 0, 1
     finally:
         engine.close()
@@ -94,7 +114,7 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
         for _ in range(MAX_HEAL_ROUNDS):
             _wait_for_healing(engine, run_id)
             messages.clear()
-            removed_now, failed = heal(False, messages.append, only=run_id)
+            removed_now, failed = heal(False, messages.append, only=[run_id])
             removed += removed_now
             if run_id not in list_objects_by_run(engine):
                 break
@@ -120,26 +140,29 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
         dismiss_resident(engine, copy_id)
 
 
-def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    runs_with_tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
+def _heal(engine: Engine, everyone: bool, say: Say, only: Collection[str] = ()) -> tuple[int, int]:
+    # First: a starting run creates its network or marker before its table, so it cannot look dead.
+    runs_with_tables, firewalls = _list_tables(engine)
     runs = list_objects_by_run(engine)
     agents = _locate_agents(engine, runs)
     living = _find_living(runs, agents)
     if everyone:
-        living = living - {only} if only else set()
+        living = living.difference(only) if only else set()
     in_use = _attached(runs, living)
     removed = failed = 0
-    copies = {run for run, objects in runs.items() if any(labels.get(ROLE) == COPY_ROLE for labels in objects)}
+    copies = firewalls | {run for run, objects in runs.items() if any(labels.get(ROLE) == COPY_ROLE for labels in objects)}
     # A copy goes after the run on it, whose agent may still hold its disks or restart its containers.
-    for run in sorted({*runs, *runs_with_tables, *agents} - living, key=lambda run: (run in copies, run)):
-        if only and run != only:
+    for run in sorted({*runs, *runs_with_tables, *firewalls, *agents} - living, key=lambda run: (run in copies, run)):
+        if only and run not in only:
             continue
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
         if run in agents:
             dismiss_resident(engine, agents[run])
-        remove_private_folder(runs.get(run, ()))
-        removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
+        if run in copies:
+            removed_now, problems = _remove_copy(engine, run, runs.get(run, ()), run in firewalls)
+        else:
+            removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
         # Only a run with attached containers, a table or a record can have left effects outside its own objects.
         if attached or run in runs_with_tables or any(labels.get(ROLE) == RECORD_ROLE for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
@@ -157,6 +180,19 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
             say(format_error(f"docker, run {run}: {message}"))
         removed, failed = removed + removed_now, failed + len(problems)
     return removed, failed
+
+
+def _remove_copy(engine: Engine, copy_id: str, objects: Sequence[Mapping[str, str]], has_table: bool) -> tuple[int, list[str]]:
+    """Like `remove_run`, and also remove the copy's private folder."""
+    folder_problems = remove_private_folder(copy_id, objects)
+    removed, problems = remove_run(engine, copy_id)
+    # `docker volume prune` deletes the empty volumes that record a copy's table and disks, since no container uses them.
+    if has_table and not any(labels.get(ROLE) == FIREWALL_ROLE for labels in objects):
+        freed, not_freed = free_loop_devices(engine, copy_id)
+        why = "its disks are not freed yet" if not_freed else remove_firewall(engine, copy_id)  # it leads the next heal to them
+        removed += freed + (not why)
+        problems += [*not_freed, f"the copy's firewall: {why}"] if why else []
+    return removed, folder_problems + problems
 
 
 def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], run_ids: set[str]) -> set[str]:
@@ -187,18 +223,26 @@ def _group_by_run(objects: Iterable[Mapping[str, str]]) -> dict[str, list[Mappin
     return by_run
 
 
-def _runs_with_tables(engine: Engine) -> set[str]:
-    """Return the runs that have an nftables table on the Engine's host. Without a helper image no agent has run here, so there are none."""
+def _list_tables(engine: Engine) -> tuple[set[str], set[str]]:
+    """Return the runs that have an nftables table on the Engine's host, and the copies that have one. Raise SetupError if that fails.
+
+    Without a helper image no agent has run here, so there are none.
+    """
     if not (image := find_helper_image(engine)):
-        return set()
-    result = run_once(engine, ["python3", "-c", LIST_TABLES_SCRIPT], run_labels(f"once{os.getpid()}", 0, "once"), image=image)
+        return set(), set()
+    result = run_once(engine, ["python3", "-c", LIST_TABLES_SCRIPT], make_once_labels(), image=image)
+    if result.code:
+        raise SetupError(f"the nftables tables could not be listed: {result.err.strip()[-200:]}")
     try:
         listed: list[dict[str, Any]] = json.loads(result.out)["nftables"]
-    except ValueError:
-        return set()
+    except ValueError:  # the kernel has no nftables
+        return set(), set()
     tables = [item["table"] for item in listed if "table" in item]
-    prefix = f"{LABEL}_"
-    return {str(table["name"]).removeprefix(prefix) for table in tables if table["family"] == "bridge" and table["name"].startswith(prefix)}
+
+    def select(family: str, prefix: str) -> set[str]:
+        return {each["name"].removeprefix(prefix) for each in tables if each["family"] == family and each["name"].startswith(prefix)}
+
+    return select("bridge", f"{LABEL}_"), select("inet", TABLE_PREFIX)
 
 
 def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[str], list[str], list[str]]:
@@ -215,7 +259,7 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
             pids += inspector.pids(inspector.inspect(name))
     if image:
         command = ["python3", "-I", AGENT, "heal", run, *map(str, pids)]
-        result = run_once(engine, command, run_labels(f"once{os.getpid()}", 0, "once"), image=image)
+        result = run_once(engine, command, make_once_labels(), image=image)
         try:
             answer = json.loads(result.out)
             undone, problems = undone + answer["removed"], problems + answer["left"]

@@ -33,15 +33,20 @@ def _name_marker(copy_id: str) -> str:
     return f"sb-{copy_id}-{COPY_ROLE}"
 
 
-def list_copies(engine: Engine) -> dict[str, str]:
-    """Return the id of each copy on the Engine -> the first of the user's Compose files."""
+def list_copies(engine: Engine) -> dict[str, Mapping[str, str]]:
+    """Return the id of each copy on the Engine -> its marker's labels. FILE_LABEL has the first of the user's Compose files."""
     markers = engine.api.volumes(filters={"label": [f"{ROLE}={COPY_ROLE}"]})["Volumes"] or ()
-    return {marker["Labels"][RUN]: marker["Labels"][FILE_LABEL] for marker in markers}
+    return {marker["Labels"][RUN]: marker["Labels"] for marker in markers}
 
 
-def remove_private_folder(label_sets: Iterable[Mapping[str, str]]) -> None:
-    """Remove the folder that a marker among these objects names. Anyone can write a label, so no other kind of folder is removed."""
-    for labels in label_sets:
-        folder = Path(labels.get(FOLDER_LABEL, ""))
-        if folder.name == f"{FOLDER_PREFIX}{labels.get(RUN)}":
-            shutil.rmtree(folder, ignore_errors=True)  # it may be on another machine
+def remove_private_folder(copy_id: str, label_sets: Iterable[Mapping[str, str]]) -> list[str]:
+    """Remove the folder that a marker among these objects names, or else the one in the usual place. Return a message if it stays.
+
+    Anyone can write a label, so no other kind of folder is removed.
+    """
+    name = f"{FOLDER_PREFIX}{copy_id}"
+    marked = [Path(labels[FOLDER_LABEL]) for labels in label_sets if FOLDER_LABEL in labels]
+    folders = [folder for folder in marked or [choose_scratch_folder() / name] if folder.name == name]
+    for folder in folders:
+        shutil.rmtree(folder, ignore_errors=True)  # it may be on another machine
+    return [f"the folder {folder} could not be removed; remove it as its owner" for folder in folders if os.path.lexists(folder)]

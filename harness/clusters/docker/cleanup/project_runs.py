@@ -13,8 +13,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from splitbrain.harness.clusters.docker.attached.attach import list_all_containers, map_projects
-from splitbrain.harness.clusters.docker.cleanup.marker import list_copies
-from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, RUN, Engine
+from splitbrain.harness.clusters.docker.cleanup.marker import FILE_LABEL, list_copies
+from splitbrain.harness.clusters.docker.engine.engine import ATTACHED, RUN, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.nodes.record import HALTED_LABEL, PROJECTS_LABEL
 
 
@@ -67,7 +67,8 @@ def find_halting_runs(containers: Collection[str]) -> set[str]:
     return {record["Labels"][RUN] for record in records if record["Labels"][HALTED_LABEL] in containers}
 
 
-def find_copies(file: str) -> set[str]:
-    """Return the ids of the copies of a Compose file. Raise SetupError if no Engine answers."""
+def find_copies(file: str, only_abandoned: bool = False) -> set[str]:
+    """Return the ids of the copies of a Compose file, or of those whose command has ended. Raise SetupError if no Engine answers."""
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for copies"):
-        return {copy_id for copy_id, copied in list_copies(engine).items() if copied == os.path.realpath(file)}
+        copies = {copy_id: labels for copy_id, labels in list_copies(engine).items() if labels[FILE_LABEL] == os.path.realpath(file)}
+    return {copy_id for copy_id, labels in copies.items() if not (only_abandoned and is_owner_alive(labels))}

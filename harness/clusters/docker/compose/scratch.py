@@ -10,10 +10,19 @@ import pwd
 import shutil
 import tempfile
 from pathlib import Path
+from typing import TypedDict
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 SNAP_FOLDER = "snap/docker/common"  # in the home folder; the snap knows it as SNAP_USER_COMMON
+
+
+class ScratchOptions(TypedDict):
+    """Where a temporary file goes, and how its name begins."""
+
+    dir: Path
+    prefix: str
 
 
 def choose_scratch_folder() -> Path:
@@ -27,6 +36,12 @@ def choose_scratch_folder() -> Path:
         problem = f"Docker's snap reads only files in your home folder, but {folder} cannot be created: {error.strerror}"
         raise SetupError(problem, "nothing was started", "use an account with a home folder, or install Docker from a package") from error
     return folder
+
+
+def choose_scratch_options() -> ScratchOptions:
+    """Return the arguments with which `tempfile` creates something that Compose sees, and that `heal` finds."""
+    folder = choose_scratch_folder()
+    return {"dir": folder, "prefix": get_temporary_prefix(folder)}
 
 
 def uses_snap() -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
-import secrets
+import os
 import shlex
 import shutil
 import threading
@@ -62,6 +62,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest
 from splitbrain.harness.core.protocols.original_settings import StoredSettings
+from splitbrain.harness.core.util.command_record import add_entry, create_run_id
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 
 MAX_REMOVAL_ROUNDS = 3
@@ -105,6 +106,7 @@ _open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 @contextlib.contextmanager
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
+    add_entry("compose file", os.path.realpath(source.files[0]))
     compose = _find_compose(source)
     blueprint, change = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
@@ -179,7 +181,7 @@ def remember_workers(source: CopySource) -> None:
 
 def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> tuple[Blueprint, DesignedChange | None]:
     """Decide what the copy and its pending change consist of, or refuse them. This leaves nothing on the Engine."""
-    copy_id = secrets.token_hex(3)
+    copy_id = create_run_id()
 
     def survey(paths: Mapping[str, bool]) -> dict[str, PathFacts]:
         with contextlib.closing(Engine()) as engine:
@@ -347,9 +349,9 @@ def _describe_kept(compose: Compose, copy: Copy) -> str:
 
 def remove_copy_quietly(copy: Copy) -> None:
     """Remove a copy before the end of its block, which tries again and reports what is left. A fork may call this."""
+    shutil.rmtree(Path(copy.file).parent, ignore_errors=True)  # before the marker, which tells `heal` where it is
     with contextlib.suppress(SplitbrainError), contextlib.closing(Engine()) as engine:
         _remove_copy(engine, copy, lambda _: None)
-    shutil.rmtree(Path(copy.file).parent, ignore_errors=True)
 
 
 def _remove_copy(engine: Engine, blueprint: Blueprint | Copy, say: Say, is_announced: bool = True) -> None:

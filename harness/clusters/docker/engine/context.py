@@ -51,6 +51,12 @@ class EngineEndpoint(NamedTuple):
         return host if host and not host.startswith(LOOPBACK) else "127.0.0.1"
 
 
+def is_same_engine(url: str, other: str) -> bool:
+    """Return whether two addresses lead to one Engine, as far as that shows without asking it. /var/run is often a link to /run."""
+    first, second = (os.path.realpath(each.removeprefix("unix://")) if each.startswith("unix://") else each for each in (url, other))
+    return first == second
+
+
 def find_engine_endpoint(env: Mapping[str, str] | None = None) -> EngineEndpoint:
     """Return the Engine that this environment selects. Raise SetupError for a context or address that `docker` also rejects."""
     env = os.environ if env is None else env

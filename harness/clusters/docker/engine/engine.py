@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.docker.engine.context import find_engine_endpoi
 from splitbrain.harness.clusters.docker.engine.tunnel import EngineTunnel, SinglePoolAdapter
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.containers import parse_start_time
+from splitbrain.harness.core.util.command_record import add_entry
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
 from splitbrain.harness.core.util.procfs import read_stat
@@ -77,6 +78,7 @@ class Engine:
             if self._tunnel is not None:
                 self._tunnel.close()
             raise SetupError(f"cannot connect to the Docker Engine: {reason}", "nothing was started", self._hint(reason)) from error
+        add_entry("engine", self.endpoint.url)
 
     @property
     def host(self) -> str:
@@ -221,6 +223,13 @@ def run_labels(run_id: str, owner_pid: int, role: str) -> dict[str, str]:
     """Return the labels that go on every object that a run creates."""
     pid = owner_pid or os.getpid()
     return {LABEL: "1", RUN: run_id, ROLE: role, OWNER: str(pid), STARTED: start_time(pid), HOST: host_identity()}
+
+
+def make_once_labels() -> dict[str, str]:
+    """Return the labels for a short-lived container that belongs to no run."""
+    run_id = f"once{os.getpid()}"
+    add_entry("id", run_id)
+    return run_labels(run_id, 0, "once")
 
 
 def is_owner_alive(labels: Mapping[str, str]) -> bool:

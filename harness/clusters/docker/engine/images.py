@@ -27,13 +27,14 @@ from docker import auth
 from docker.errors import APIError, DockerException
 from docker.utils import parse_repository_tag
 
-from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import Engine, format_api_error, make_once_labels
 from splitbrain.harness.clusters.install.recipes import cache_root, conda_environment, python_packages, recipe_hash, wheel_programs
 from splitbrain.harness.clusters.install.scripts import pack_script
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 BASE = "debian:bookworm-slim"
 DOCKER_HUB_PREFIX = re.compile(r"^((index\.)?docker\.io/)?(library/)?")  # optional prefixes of an official image's name
@@ -137,7 +138,7 @@ def _packages(engine: Engine, tag: str, recipe: Recipe, offline: bool, say: Say)
     _build(engine, tag, _recipe_dockerfile(Recipe(recipe.apt, python=recipe.python, base=recipe.base)), {})
     with engine.translate_errors("reading the image's Python version"):
         command = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
-        container = engine.api.create_container(tag, command, labels=run_labels(f"once{os.getpid()}", 0, "once"))
+        container = engine.api.create_container(tag, command, labels=make_once_labels())
         try:
             engine.api.start(container)
             engine.api.wait(container)
@@ -331,7 +332,7 @@ def _pull_as(engine: Engine, image: str, login: Mapping[str, str]) -> str:
 def _bootstrap(engine: Engine, image: str, suite: str) -> None:
     repository, tag = split_image_name(image)
     cache_root().mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
+    with tempfile.TemporaryDirectory(dir=cache_root(), prefix=get_temporary_prefix(cache_root())) as scratch:
         tar = Path(scratch) / "base.tar"
         command = ["mmdebstrap", "--variant=minbase", "--include=ca-certificates,iproute2", *SLIM_OPTIONS, "--format=tar", suite, str(tar)]
         result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL)

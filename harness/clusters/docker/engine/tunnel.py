@@ -25,6 +25,7 @@ from docker.transport import UnixHTTPAdapter
 
 from splitbrain.harness.clusters.clients.redirect import exempt_from_diversions
 from splitbrain.harness.clusters.docker.engine.context import EngineEndpoint, Tls
+from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 CONNECT_TIMEOUT_S = 30
 POLL_INTERVAL_S, ERROR_WAIT_S = 0.02, 0.3
@@ -37,7 +38,7 @@ class EngineTunnel:
 
     def __init__(self, endpoint: EngineEndpoint) -> None:
         self._to, self._tls = endpoint, _tls_context(endpoint.tls) if endpoint.tls is not None else None
-        self._folder = tempfile.TemporaryDirectory(prefix="sb-engine-", ignore_cleanup_errors=True)  # readable only by its owner
+        self._folder = tempfile.TemporaryDirectory(prefix=get_temporary_prefix(), ignore_cleanup_errors=True)  # readable only by its owner
         self.path = Path(self._folder.name) / "docker.sock"
         self._errors: deque[tuple[float, str]] = deque(maxlen=1)  # when and why the last connection failed
         self._ssh_master = _SshMaster(endpoint.url, Path(self._folder.name)) if endpoint.url.startswith("ssh:") else None

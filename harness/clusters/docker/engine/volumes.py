@@ -59,6 +59,11 @@ def free_disks(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     label_filter = {"label": [f"{RUN}={run_id}", f"{LABEL}=1"]}
     if not any(is_disk_image_volume(each) for each in engine.api.volumes(filters=label_filter)["Volumes"] or ()):
         return 0, []
+    return free_loop_devices(engine, run_id)
+
+
+def free_loop_devices(engine: Engine, run_id: str) -> tuple[int, list[str]]:
+    """Like `free_disks`, even if no volume records that the run has any."""
     image = find_helper_image(engine)
     if not image:
         return 0, [f"loop devices of run {run_id}: the fault agent's image is missing (splitbrain prepare builds it)"]

@@ -8,7 +8,6 @@ the forwarder or another helper container, which are in the host's pid namespace
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -23,7 +22,7 @@ from splitbrain.harness.clusters.attached.facts import (
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import find_called_ports, parse_listening_ports, trace_calls
 from splitbrain.harness.clusters.docker.engine.container_files import read_small_file
-from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import Engine, make_once_labels
 from splitbrain.harness.clusters.docker.engine.health_checks import get_health_command
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.engine.images import LAUNCHER, helper_tag
@@ -192,7 +191,7 @@ def _read_tables(engine: Engine, processes_by_node: Mapping[str, Mapping[int, tu
         tables = engine.read_socket_tables([pid for pid in first_pids.values() if pid])
     elif engine.image_id(helper_tag()):
         pids = [str(pid) for pid in first_pids.values() if pid]
-        done = run_once(engine, ["python3", "-I", "-c", READ_TABLES_SCRIPT, *pids], run_labels(f"once{os.getpid()}", 0, "once"))
+        done = run_once(engine, ["python3", "-I", "-c", READ_TABLES_SCRIPT, *pids], make_once_labels())
         tables = json.loads(done.out) if done.code == 0 else {}
     return {name: "".join(tables.get(str(pid), ())) for name, pid in first_pids.items()}
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import json
-import os
 import posixpath
 from collections.abc import Mapping
 from typing import Any
@@ -13,7 +12,7 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, select_data_files, select_database_files
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
-from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import Engine, make_once_labels
 from splitbrain.harness.clusters.docker.engine.helper import run_once
 from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from splitbrain.harness.clusters.docker.engine.labels import SERVICE
@@ -41,7 +40,7 @@ def probe_files(
     if not is_local and engine.probe_files is not None:  # the forwarder is running already
         return engine.probe_files(requests)
     command = ["python3", "-I", "-c", inspect.getsource(file_probe), json.dumps(requests)]
-    done = run_once(engine, command, run_labels(f"once{os.getpid()}", 0, "once"))
+    done = run_once(engine, command, make_once_labels())
     return probed if done.code else dict(json.loads(done.out))
 
 

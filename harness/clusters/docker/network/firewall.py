@@ -21,6 +21,7 @@ from splitbrain.harness.clusters.docker.engine.volumes import find_helper_image
 from splitbrain.harness.core.errors import SetupError
 
 FIREWALL_ROLE = "firewall"
+TABLE_PREFIX = f"{LABEL}_copy_"
 # The agent's function also works on hosts whose own sets make nft crash.
 NFT_SCRIPT = f"import sys; sys.path.append('{HOME}'); from agent.network.nft import run_nft; run_nft(['-f', '-'], sys.argv[1])"
 LINK_SCRIPT = f"import sys; sys.path.append('{HOME}'); from agent.boot_links import create_link; print(create_link(*sys.argv[1:]))"
@@ -87,7 +88,7 @@ def remove_firewall(engine: Engine, copy_id: str) -> str:
 
 
 def _name_table(copy_id: str) -> str:
-    return f"inet {LABEL}_copy_{copy_id}"
+    return f"inet {TABLE_PREFIX}{copy_id}"
 
 
 def _quote_call(script: str, *arguments: str) -> str:

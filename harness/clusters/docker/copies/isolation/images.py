@@ -22,7 +22,7 @@ from docker.utils import version_gte
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.engine.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.engine.engine import Engine, make_once_labels
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 
@@ -109,7 +109,7 @@ class ImageSupply:
         api = self.engine.api
         if not version_gte(api.api_version, "1.41"):  # it ignores the platform
             return
-        labels = run_labels(f"once{os.getpid()}", 0, "once")
+        labels = make_once_labels()
         try:
             container = api.create_container(tag, entrypoint=["/never-started"], labels=labels, platform=platform, network_disabled=True)
         except NotFound as error:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.compose.limits import check_compose_files
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_options
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -43,7 +43,7 @@ def read_variables(names: Sequence[str], folder: str, env_files: Sequence[str] =
     if not any(may_set_variable(name, folder, env_files) for name in names):
         return dict.fromkeys(names, "")
     service = {"image": "none", "labels": {name: f"value=${{{name}:-}}" for name in names}}  # the prefix keeps it a string
-    with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
+    with tempfile.NamedTemporaryFile("w", suffix=".json", **choose_scratch_options()) as question:
         json.dump({"services": {"question": service}}, question)
         question.flush()
         source = CopySource((question.name,), env_files=tuple(env_files), project_directory=folder)

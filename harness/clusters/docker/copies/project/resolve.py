@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.compose.limits import check_compose_files
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_options
 from splitbrain.harness.clusters.docker.copies.project.discovery import read_variables
 from splitbrain.harness.clusters.docker.copies.project.inherited_hooks import drop_inherited_settings
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
@@ -178,7 +178,7 @@ def _inline_variables(compose: Compose, source: CopySource, model: Model) -> Non
     variables = {definition["environment"] for definition in definitions if "environment" in definition}
     if not variables:
         return
-    with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
+    with tempfile.NamedTemporaryFile("w", suffix=".json", **choose_scratch_options()) as question:
         json.dump({"x-values": {name: f"${{{name}?}}" for name in variables}}, question)
         question.flush()
         answer, _ = _read_current_model(compose, source, [question.name])

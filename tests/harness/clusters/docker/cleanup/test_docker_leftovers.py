@@ -35,8 +35,8 @@ def test_tables_are_looked_for_with_the_newest_helper_of_any_version(monkeypatch
 
     monkeypatch.setattr(docker_leftovers, "run_once", run_once)
     monkeypatch.setattr(docker_volumes, "helper_tag", lambda: "splitbrain/helper:new")
-    assert docker_leftovers._runs_with_tables(_Engine(["older", "newer"])) == {"ab12cd"} and used == ["newer"]
-    assert docker_leftovers._runs_with_tables(_Engine([])) == set()  # no agent ever ran here
+    assert docker_leftovers._list_tables(_Engine(["older", "newer"])) == ({"ab12cd"}, set()) and used == ["newer"]
+    assert docker_leftovers._list_tables(_Engine([])) == (set(), set())  # no agent ever ran here
 
 
 def test_containers_shared_with_a_live_run_are_left_alone(monkeypatch):
@@ -45,7 +45,7 @@ def test_containers_shared_with_a_live_run_are_left_alone(monkeypatch):
     dead = {**mine, RUN: "dddddd", STARTED: "0", ATTACHED: "web-1,db-1"}
     undone = []
     monkeypatch.setattr(docker_leftovers, "list_objects_by_run", lambda engine: {"aaaaaa": [mine], "dddddd": [dead]})
-    monkeypatch.setattr(docker_leftovers, "_runs_with_tables", lambda engine: set())
+    monkeypatch.setattr(docker_leftovers, "_list_tables", lambda engine: (set(), set()))
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (1, []))
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: (undone.append((run, attached)), (0, [], [], []))[1])
     assert docker_leftovers._heal(None, False, print) == (1, 0)
@@ -62,10 +62,10 @@ def test_run_that_starts_during_heal_is_not_taken_for_dead(monkeypatch):
 
     def tables(engine):
         begun["bbbbbb"] = [run_labels("bbbbbb", os.getpid(), "network")]
-        return {"bbbbbb"}
+        return {"bbbbbb"}, set()
 
     monkeypatch.setattr(docker_leftovers, "list_objects_by_run", lambda engine: dict(begun))
-    monkeypatch.setattr(docker_leftovers, "_runs_with_tables", tables)
+    monkeypatch.setattr(docker_leftovers, "_list_tables", tables)
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (removed.append(run), (1, []))[1])
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: ([], []))
     assert docker_leftovers._heal(None, False, print) == (0, 0) and removed == []

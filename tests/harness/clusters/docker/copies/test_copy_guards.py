@@ -108,7 +108,7 @@ def test_healing_a_files_copies_spares_other_runs(monkeypatch):
         found.add(run, [], projects)
     monkeypatch.setattr(heal_scope, "read_project_runs", lambda: found)
     monkeypatch.setattr(heal_scope, "find_copies", lambda _: {COPY.id})
-    assert heal_scope.select_copies("compose.yaml").run_ids == {"ours"}
+    assert heal_scope.select_copies("compose.yaml").run_ids == {"ours", COPY.id}
 
 
 @pytest.mark.parametrize("other_state", ["running", "exited"])

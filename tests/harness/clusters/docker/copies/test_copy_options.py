@@ -182,7 +182,7 @@ def test_a_withheld_fault_leads_to_the_command_for_a_copy(tmp_path, withheld):
 
 
 def test_heal_removes_no_other_folder_that_a_label_names(tmp_path):
-    remove_private_folder([{RUN: "abc123", FOLDER_LABEL: str(tmp_path)}, {RUN: "abc123"}])
+    assert remove_private_folder("abc123", [{RUN: "abc123", FOLDER_LABEL: str(tmp_path)}, {RUN: "abc123"}]) == []
     assert (tmp_path / "ci.yml").exists()
 
 

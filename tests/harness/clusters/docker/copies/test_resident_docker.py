@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.clusters.docker.cleanup.marker import list_copies
+from splitbrain.harness.clusters.docker.cleanup.marker import FILE_LABEL, list_copies
 from splitbrain.harness.clusters.docker.engine.engine import Engine
 from splitbrain.harness.clusters.docker.resident.processes import list_hosted_runs
 from splitbrain.harness.core.events.faults import AgentLost
@@ -35,7 +35,7 @@ class LiveRun:
     def __init__(self, process, engine, folder):
         assert any("load with faults" in line for line in process.stdout)
         self.process, self._engine, self._events = process, engine, folder / "store/latest/events.jsonl"
-        (self.copy,) = [copy for copy, file in list_copies(engine).items() if file.startswith(str(folder))]
+        (self.copy,) = [copy for copy, labels in list_copies(engine).items() if labels[FILE_LABEL].startswith(str(folder))]
         (self.id,) = self.list_agents()
 
     def list_agents(self):
