@@ -19,6 +19,7 @@ from splitbrain.harness.apps.recording.state.journal import list_journals
 from splitbrain.harness.apps.scenarios.stores.drivers import check_drivers
 from splitbrain.harness.cli.commands.heal_processes import end_children
 from splitbrain.harness.cli.commands.heal_scope import Scope, read_manifests
+from splitbrain.harness.clusters.attached.lasting_data import list_lasting_data
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
 from splitbrain.harness.clusters.docker.engine.context import find_engine_endpoint, is_same_engine
@@ -56,6 +57,7 @@ def heal_command(
         healing.heal_copies(confirmed, without_driver)  # after the containers have been started again
         healing.name_url_runs()
         healing.conclude_commands()
+    healing.name_lasting_data()  # last, since no later heal can change it
     return healing.report()
 
 
@@ -170,6 +172,13 @@ class _Healing:
             self._has_checked_all = False
             if self._scope is not None:  # the user has asked for this very run
                 self._failed[record.run_id] = 1
+
+    def name_lasting_data(self) -> None:
+        """Name the data that only the user can remove."""
+        for data in list_lasting_data():
+            if self._covers(data.run_id) if self.is_local else data.namespace and data.namespace == self._namespace:
+                self._log_escaped(data.says)
+                self._failed[data.path] = 1
 
     def report(self) -> int:
         """Print the summary, and return the exit code."""

@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.apps.recording.state.journal import Manifest, list_journals, read_manifest
+from splitbrain.harness.clusters.attached.lasting_data import list_lasting_data
 from splitbrain.harness.clusters.attached.records import list_records
 from splitbrain.harness.clusters.docker.attached.attach import resolve_project
 from splitbrain.harness.clusters.docker.cleanup.project_runs import find_copies, find_halting_runs, read_project_runs
@@ -185,6 +186,10 @@ def select_project(name: str) -> Scope:
             found.add(run_id, (), ())
         else:
             found.add(run_id, manifest.containers, manifest.projects)
+    for data in list_lasting_data():
+        if data.project or (not data.namespace and found.project_of.keys() & data.places):
+            named = [resolve_project(data.project, found.list_projects()) or data.project] if data.project else []
+            found.add(data.run_id, data.places, named)
     project = resolve_project(name, found.list_projects()) or name
     scope = Scope(f"the runs on {project}", clusters={"docker"})
     is_down = project not in found.project_of.values()

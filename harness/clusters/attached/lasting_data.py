@@ -63,9 +63,9 @@ def describe_lasting_data(target: Target, prefix: str) -> str:
     return f"{', and '.join(writes)} ({reason})"
 
 
-def record_lasting_data(run_id: str, target: Target, what: str, places: Sequence[str], attach: Attach) -> None:
-    """Record that a run is about to write this."""
-    name = "-".join([run_id, *re.findall(r"\w+", target.name)])  # a run may have an application in front of its database
+def record_lasting_data(run_id: str, target: str, what: str, places: Sequence[str], attach: Attach) -> None:
+    """Record that a run is about to write this through the target of that name."""
+    name = "-".join([run_id, *re.findall(r"\w+", target)])  # a run may have an application in front of its database
     if file := create_record(name, (), places, FOLDER, what=what, project=attach.compose, namespace=attach.namespace):
         file.close()
 

@@ -23,6 +23,6 @@ def announce_lasting_data(plan: Plan, running: Running, events: EventSink) -> No
     if not what or not plan.is_borrowed or plan.keep_data:
         return
     places = list_places(target) if plan.urls else [node.label for node in make_target_site(cluster).nodes]
-    record_lasting_data(cluster.run_id, target, what, places, plan.attach)
+    record_lasting_data(cluster.run_id, target.name, what, places, plan.attach)
     events.emit(Warned(f"this run will leave its data in {format_name_list(places)}, for you to remove: {what}"))
     events.emit(LeftBehind(what=DATA, says=f"the run's data in {format_name_list(places)}: {what}"))

@@ -1,6 +1,9 @@
 """`heal RUN` and `heal --compose PROJECT` select only their own runs. Docker and the restore are replaced; nothing real is healed."""
 
 import json
+import re
+import shlex
+import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,6 +15,7 @@ from splitbrain.harness.apps.recording.state import healing, journal
 from splitbrain.harness.cli.commands import heal_command, heal_scope
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.attached import records
+from splitbrain.harness.clusters.attached.lasting_data import record_lasting_data
 from splitbrain.harness.clusters.docker.cleanup import leftovers
 from splitbrain.harness.clusters.docker.cleanup.project_runs import ProjectRuns
 from splitbrain.harness.clusters.kubernetes import maintenance
@@ -117,3 +121,25 @@ def test_other_runs_in_a_namespace_keep_their_pods_lock_and_record(touched, monk
         records.create_record(run_id, [], [], maintenance.RECORDS_FOLDER, attach=attach, wrote={}).close()
     assert maintenance.heal_recorded_runs(True, print, "aaaaaa") == (1, 0) and deleted == ["aaaaaa"]
     assert [record.run_id for record in records.list_records(maintenance.RECORDS_FOLDER)] == ["bbbbbb"]
+
+
+@pytest.mark.parametrize(
+    ("attach", "place", "arguments", "is_named"),
+    [
+        (Attach("shop"), "shop_db_1", ["aaaaaa"], True),
+        (Attach("shop"), "shop_db_1", ["bbbbbb"], False),
+        (Attach("Shop"), "shop_db_1", ["--compose", "project:shop"], True),
+        (Attach("shop"), "shop_db_1", ["--compose", "project:shop_eu"], False),
+        (Attach("down"), "down_db_1", ["--compose", "project:down"], True),  # its volume may have the data
+        (Attach(containers=("custom",)), "custom", ["--compose", "project:shop"], True),
+        (Attach(namespace="shop"), "custom", ["--compose", "project:shop"], False),
+    ],
+)
+def test_data_that_only_the_user_can_remove_is_named_until_it_is_forgotten(touched, capsys, attach, place, arguments, is_named):
+    record_lasting_data("aaaaaa", "program", "keys that begin with aaaaaa-", [place], attach)
+    assert main(["heal", *arguments]) == is_named
+    printed = capsys.readouterr().out
+    assert ("keys that begin with aaaaaa-" in printed, "nothing is left" in printed) == (is_named, not is_named)
+    if is_named:
+        subprocess.run(shlex.split(re.search(r": (rm .*)", printed)[1]), check=True)
+        assert main(["heal", *arguments]) == 0
