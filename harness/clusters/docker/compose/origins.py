@@ -18,10 +18,10 @@ import yaml
 
 from splitbrain.harness.clusters.docker.compose.model import escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.compose.program import Compose
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_options
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.secrets.private_values import list_tokens
 from splitbrain.harness.core.secrets.secret_search import SECRETS_FOLDER, Settings
-from splitbrain.harness.core.util.command_record import get_temporary_prefix
 
 MAX_FILE_BYTES = 1 << 22
 SECTIONS = ("include", "extends", "env_file", "secrets")  # the keys below which a Compose file names other files
@@ -132,7 +132,7 @@ def _read_variables(contents: tuple[tuple[str, str], ...]) -> list[Mapping[str, 
 def _ask_compose(files: Sequence[str]) -> list[Mapping[str, str]]:
     """Return the variables of each file as Compose reads them, or [] if it fails."""
     services = {f"file{number}": {"image": "none", "env_file": [escape_dollars(file)]} for number, file in enumerate(files)}
-    with tempfile.TemporaryDirectory(prefix=get_temporary_prefix()) as folder:
+    with tempfile.TemporaryDirectory(**choose_scratch_options()) as folder:
         question = os.path.join(folder, "question.json")
         with open(question, "w", encoding="utf-8") as stream:
             json.dump({"services": services}, stream, ensure_ascii=False)

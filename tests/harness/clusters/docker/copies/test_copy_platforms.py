@@ -12,6 +12,7 @@ import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.cleanup.marker import mark_copy
+from splitbrain.harness.clusters.docker.compose import origins
 from splitbrain.harness.clusters.docker.copies.isolation import filling
 from splitbrain.harness.clusters.docker.copies.isolation.images import ImageSupply
 from splitbrain.harness.clusters.docker.copies.project.discovery import read_variables
@@ -64,6 +65,7 @@ def test_the_snap_can_read_the_files_that_compose_is_given(tmp_path, monkeypatch
     assert read_variables(["A"], str(tmp_path)) == {"A": "1"}
     assert Project(CopySource((str(home / "compose.yaml"),))).expand_path("/$A", []) == "/1"
     assert mark_copy(MagicMock(), "abc123", "compose.yaml").is_relative_to(home)
+    assert len(origins._ask_compose([str(home / ".env")])) == 1
 
 
 def supply(folder, present):
