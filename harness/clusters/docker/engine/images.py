@@ -88,7 +88,7 @@ def ensure_images(engine: Engine, target: Target | None, offline: bool, say: Say
     missing: list[tuple[str, str]] = []  # tag, base
     with engine.translate_errors("inspecting the images"):
         machine = engine.machine
-        if not engine.image_id(helper_tag()):
+        if not engine.image_id(helper_tag()) or _is_emulated(engine, helper_tag()):
             missing.append((helper_tag(), BASE))
         if target is not None and recipe is not None and not _is_current(engine, recipe_tag(target, recipe), recipe):
             missing.append((recipe_tag(target, recipe), recipe.image or recipe.base))
@@ -123,9 +123,17 @@ def require_helper_image() -> None:
         ensure_images(engine, None, True, print)
 
 
+def _is_emulated(engine: Engine, image: str) -> bool:
+    """Return whether an existing image is for another architecture than the Engine's. The classic builder would build on it."""
+    native = engine.api.version().get("Arch")
+    return bool(native) and (engine.api.inspect_image(image).get("Architecture") or native) != native
+
+
 def _is_current(engine: Engine, tag: str, recipe: Recipe) -> bool:
     """Return whether the nodes' image exists. One made from a user's image is outdated once that name means another image."""
     if not engine.image_id(tag):
+        return False
+    if not recipe.image and DEBIAN.fullmatch(recipe.base) and _is_emulated(engine, tag):
         return False
     if not recipe.image or not engine.image_id(recipe.image):
         return True
@@ -281,18 +289,24 @@ def _add(tar: tarfile.TarFile, name: str, content: bytes, mode: int) -> None:
 
 
 def _ensure_base(engine: Engine, base: str, say: Say) -> None:
-    """Make sure that the base image exists: pull it if it is missing, or else build a Debian base from packages."""
+    """Make sure that the base image exists: pull it if it is missing or emulated, or else build a Debian base from packages."""
     if base == "scratch":
         problem = "a recipe's image cannot be based on scratch, which has no shell"
         raise SetupError(problem, "nothing was started", f"use a base image with /bin/sh, such as {BASE}")
+    debian = DEBIAN.fullmatch(DOCKER_HUB_PREFIX.sub("", base))
     with engine.translate_errors(f"looking for {base}"):
-        if engine.image_id(base):
+        exists = bool(engine.image_id(base))
+        if exists and not (debian and _is_emulated(engine, base)):  # another image may exist for only one architecture
             return
+    if exists:
+        say(f"the local image {base} is for another architecture than the Engine's, in which faults do not work, so it is replaced")
     say(f"pulling the image {base}")
     pull_error = _pull(engine, base)
     if not pull_error:
         return
-    debian = DEBIAN.fullmatch(DOCKER_HUB_PREFIX.sub("", base))
+    if exists:  # the user's image is never replaced by one that is built here
+        problem = f"the local image {base} is for another architecture than the Engine's, and none can be pulled: {pull_error}"
+        raise SetupError(problem, "nothing was started", f"run `docker pull {base}` with access to a registry, or `docker rmi {base}`")
     if debian is None:
         raise SetupError(f"the image {base} is missing and cannot be pulled: {pull_error}", "nothing was started", f"docker pull {base}")
     if shutil.which("mmdebstrap") is None:
