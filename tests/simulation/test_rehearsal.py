@@ -2,6 +2,7 @@
 
 import json
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -9,10 +10,11 @@ from msgspec.structs import replace
 import splitbrain as sb
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import BrokenService
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.verdicts.fixes import Change
-from splitbrain.harness.experiments.assessment import rehearsal
+from splitbrain.harness.experiments.assessment import rehearsal, trial
 from splitbrain.harness.experiments.assessment.player import Player
 from splitbrain.harness.experiments.assessment.stage import Stage
 from splitbrain.harness.run.overrides import writing
@@ -62,8 +64,8 @@ def test_a_fix_that_cures_stays_and_the_verdict_too(tmp_path, written, capsys):
     assert (assessment.exit_code, assessment.results.valid, assessment.rows["power-cut"].valid) == (1, False, False)
     assert assessment.printed.index("INVALID") < assessment.printed.index("rehearsing") < assessment.printed.index("cured")
     override = assessment.results.assessed.override
-    (trial,) = override.rehearsal.runs
-    assert [row.failure for row in sb.check(assessment.folder / trial).results.assessment] == ["apply", "power-cut"]
+    (tried,) = override.rehearsal.runs
+    assert [row.failure for row in sb.check(assessment.folder / tried).results.assessment] == ["apply", "power-cut"]
     assert sb.check(assessment.folder).results.assessed.override == override
     main(["show", str(assessment.folder)])
     assert "cured" in capsys.readouterr().out
@@ -129,12 +131,42 @@ def test_a_fix_that_breaks_its_row_in_a_new_way_harms(tmp_path, written):
 
 
 @pytest.mark.costly
-def test_a_fix_with_which_no_fresh_copy_starts_harms(tmp_path, written, monkeypatch):
+@pytest.mark.parametrize(
+    ("with_fix", "without_fix", "outcome"),
+    [
+        (BrokenService("db has exited"), None, "harms"),
+        (SetupError("the subnet is taken"), None, "not tried"),
+        (BrokenService("db has exited"), BrokenService("the disk is full"), "not tried"),
+        (BrokenService("db has exited"), KeyboardInterrupt(), "not tried"),
+    ],
+)
+def test_a_failed_start_harms_only_if_a_service_fails_and_starts_without_the_fix(
+    tmp_path, written, monkeypatch, with_fix, without_fix, outcome
+):
     def fail(_):
-        raise SetupError("its first start fails")
+        if without_fix is not None:
+            monkeypatch.setattr(trial, "open_system", Mock(side_effect=without_fix))
+        raise with_fix
 
     monkeypatch.setattr(Stage, "apply_change", fail)
-    assert read_outcomes(run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)) == {SYNC: ("harms", True)}
+    assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", POWER_CUT)
+    assert read_outcomes(assessment) == {SYNC: (outcome, outcome == "harms")}
+    assert (read_switches(assessment) is None) == (outcome == "harms")
+    (proof,) = assessment.results.assessed.override.rehearsal.proofs
+    assert all(error.seen in proof.says[0] for error in (with_fix, without_fix) if isinstance(error, SetupError))
+
+
+@pytest.mark.parametrize(("rows", "passed"), [(POWER_CUT, []), (f"{POWER_CUT},primary-kill", ["primary-kill"])])
+def test_a_cure_names_the_passed_rows_that_were_not_tried_with_it(tmp_path, written, capsys, rows, passed):
+    assessment = run(tmp_path, UNSYNCED_SERVER, "--nemesis", rows)
+    (proof,) = assessment.results.assessed.override.rehearsal.proofs
+    assert (proof.outcome, proof.not_replayed) == ("cured", passed)
+    texts = [assessment.printed, (assessment.folder / "report.md").read_text()]
+    for options in ([], ["--details"]):
+        main(["show", str(assessment.folder), *options])
+        texts.append(capsys.readouterr().out)
+    for text in texts:
+        assert ("not tried" in " ".join(text.split()).partition("cured")[2]) == bool(passed)
 
 
 @pytest.mark.costly

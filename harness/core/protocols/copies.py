@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.records.hosts import Hosting
 from splitbrain.harness.core.verdicts.fix_steps import Step
@@ -33,6 +34,10 @@ class DiskRequest(msgspec.Struct, frozen=True):
 
 class CopyDiscarded(Exception):
     """Raised in the block of a copy that another one will replace. That copy is removed even under --keep."""
+
+
+class BrokenService(SetupError):
+    """A service has failed or is unhealthy. Any other SetupError of a start may be the machine's, and says nothing about the project."""
 
 
 class CopySource(msgspec.Struct, frozen=True):

@@ -37,7 +37,7 @@ class Logbook:
     warned      the warnings that some run has printed
     futile      by service: why its further rows would show nothing
     stop_reason  why no further row may begin, as after a finding with --stop-on-anomaly
-    failed_start  why a fresh copy of the project that --apply has changed did not start
+    failed_start  which service failed in a fresh copy of the project that --apply has changed, and how
     store_error  why the record could not be written; the rows so far count all the same
     """
 

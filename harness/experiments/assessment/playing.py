@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from statistics import fmean
 
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, summarize_error
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.protocols.copies import BrokenService
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.acknowledgement import answer_with
 from splitbrain.harness.core.util.command_record import create_run_id
@@ -165,7 +166,7 @@ class Assessment:
             self._stage.apply_change()
             self._request, changed = self._stage.request, AssessmentRecord([], [])
             self._admit_services(changed)
-        except SetupError as error:
+        except BrokenService as error:
             logbook.failed_start = mask(error.seen)
             raise
         adopt_changed_record(self._record, changed)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.decisions.set_ups import summarize_set_up
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.subject import UntestedService
-from splitbrain.harness.core.protocols.copies import CopyDiscarded
+from splitbrain.harness.core.protocols.copies import BrokenService, CopyDiscarded
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -124,7 +124,7 @@ def decide_when_healthy(service: Service) -> Decision:
     """Return a service's decision. Raise SplitbrainError if it is unhealthy, which other runs of a named target accept."""
     system = service.decide().system
     if system is not None and system.wrong and (problem := await_health(service)):
-        raise SetupError(f"{service.name} is unhealthy: {problem}", UNTOUCHED, "repair it, or test it as it is with --nemesis default")
+        raise BrokenService(f"{service.name} is unhealthy: {problem}", UNTOUCHED, "repair it, or test it as it is with --nemesis default")
     return service.decide()
 
 

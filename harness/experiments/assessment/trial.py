@@ -23,7 +23,8 @@ from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.experiments.assessment.playing import INTERRUPTED, Assessment
 from splitbrain.harness.experiments.assessment.progress import hide_progress
 from splitbrain.harness.experiments.assessment.room import measure_baseline
-from splitbrain.harness.experiments.assessment.stage import Stage
+from splitbrain.harness.experiments.assessment.services import list_services
+from splitbrain.harness.experiments.assessment.stage import Stage, decide_when_healthy
 from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.harness.report.assessment.rows import describe_figures, list_played
 from splitbrain.harness.report.assessment.symptoms import Symptom, list_symptoms
@@ -58,7 +59,7 @@ class Trial:
     rows          a row that was played again may be there twice, since its first try counts too
     absent        why some others were not played
     obstacle      why any further ones were not
-    failed_start  why a fresh copy did not start with the override
+    failed_start  how a service failed in a fresh copy with the override, whereas a later copy without that did start
     applying      the figures of the rows `apply`, as a sentence
     """
 
@@ -122,13 +123,15 @@ def play_trial(request: Request, folder: Path, first: Logbook, explain_end: Call
     """
     record = AssessmentRecord([], [], accepted=first.record.accepted)
     logbook, obstacle = _TrialLogbook(folder, record, first.quiet, explain_end), ""
-    logbook.warned = set(first.warned)
+    logbook.warned, doubt = set(first.warned), "no copy was started without the fixes"
     try:
         with ExitStack() as resources:
             baseline = measure_baseline()
             with hide_progress():
                 facts = resources.enter_context(open_system(request))
             Assessment(request, Stage(request, facts, resources, baseline), record, first.quiet).fill(logbook)
+        if logbook.failed_start and not record.interrupted:
+            doubt = _explain_failed_control(request)
     except KeyboardInterrupt:
         record.interrupted, obstacle = True, INTERRUPTED
     except SplitbrainError as error:
@@ -142,4 +145,19 @@ def play_trial(request: Request, folder: Path, first: Logbook, explain_end: Call
         record.interrupted = True
     trial = logbook.summarize()
     trial.obstacle = obstacle or trial.obstacle
+    if trial.failed_start and doubt:
+        trial.obstacle, trial.absent, trial.failed_start = f"{trial.failed_start}; but {doubt}", {}, ""
     return trial
+
+
+def _explain_failed_control(request: Request) -> str:
+    """Start a copy without the override. Return why that fails too, or "". The machine may have changed since the trial's first copy."""
+    unchanged = replace(request, plan=replace(request.plan, apply=""))
+    try:
+        with hide_progress(), open_system(unchanged) as facts:
+            for service in list_services(unchanged, facts):
+                if service.name in {name for name, _ in request.only_rows}:
+                    decide_when_healthy(service)
+    except SplitbrainError as error:
+        return f"a copy without the fixes does not start either: {mask(error.seen)}"
+    return ""

@@ -30,6 +30,7 @@ from splitbrain.harness.clusters.docker.facts.facts import list_processes, read_
 from splitbrain.harness.core.colours import strip_colours
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.copies import BrokenService
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.secrets.masking import mask_output
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
@@ -66,7 +67,7 @@ class FailedService(NamedTuple):
     is_running: bool
 
 
-class ServiceFailure(SetupError):
+class ServiceFailure(BrokenService):
     """A service of a copy has failed."""
 
     service: FailedService
