@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,9 @@ def normalize_model(model: Model, folder: Path) -> None:
         for key, definition in model.setdefault(section, {}).items():
             _drop_empty_and_extensions(definition)
             definition.setdefault("name", f"{model['name']}_{key}")
+    for options in (volume.get("driver_opts", {}) for volume in model["volumes"].values()):
+        if "bind" in options.get("o", "") and options.get("device"):  # volumes with the same folder must be seen to be one
+            options["device"] = posixpath.normpath(options["device"])
     for service in model["services"].values():
         _normalize_service(service, folder)
 

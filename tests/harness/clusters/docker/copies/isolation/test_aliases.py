@@ -45,6 +45,7 @@ def locate(blueprint, service, path="/data"):
     ("first", "second", "part"),
     [
         ("state", "state/", ""),
+        ("state", "other/../state", ""),
         ("state", "link", ""),
         ("link", "here/state", ""),
         ("missing", "here/missing", ""),
