@@ -338,7 +338,7 @@ _EXPORTS = {
     "View": _Export(
         "splitbrain.harness.core.nemesis.fault",
         "nodes roles primaries rng failover_s struck running together linkless apart cluster backends hit claim_ranks poll_problem "
-        "stopped logs spared controllers proxies of",
+        "stopped logs report_under_way spared controllers proxies of",
     ),
     "Wheel": _Export("splitbrain.harness.core.protocols.recipe", "requirement binaries"),
     "Workload": _Export(
