@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.decisions.behind import may_be_application
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, seal_arguments
+from splitbrain.harness.core.settings.set_up_values import seal_set_up
 from splitbrain.harness.store.plan import Plan
 
 
@@ -29,7 +30,8 @@ def read_client_option(text: str) -> dict[str, str]:
 
 
 def seal_client_arguments(plan: Plan) -> Plan:
-    """Return the plan with the values in its client's arguments sealed. A foreign plan must have had its consent, which shows them."""
+    """Return the plan with the values of its client and set-up sealed. A foreign plan must have had its consent, which shows them."""
+    plan = replace(plan, set_up=seal_set_up(plan.set_up))
     arguments = plan.target_options.get(ARGUMENTS)
     if not arguments or not may_be_application(plan.target):
         return plan

@@ -27,11 +27,11 @@ from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.records.hosts import COMPOSE, STACK
-from splitbrain.harness.core.secrets.masking import mask_command
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.compose_option import add_override_file, format_project, join_compose_files, split_compose_files
 from splitbrain.harness.core.settings.durations import LIMITS
 from splitbrain.harness.core.settings.registry import Untrusted, split_file
+from splitbrain.harness.core.settings.set_up_values import open_set_up, seal_set_up
 from splitbrain.harness.core.settings.urls import strip_credentials
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.files import replace_file
@@ -169,7 +169,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     @property
     def copy_source(self) -> CopySource:
         files, profiles, without, env_files = map(tuple, (self.compose_files, self.profile, self.without, self.env_file))
-        return CopySource(files, profiles, without, self.set_up, env_files, self.project_directory, self.apply, self.read_as, self.hosts)
+        set_up = open_set_up(self.set_up)  # that of a stored plan is sealed
+        return CopySource(files, profiles, without, set_up, env_files, self.project_directory, self.apply, self.read_as, self.hosts)
 
     def after_change(self) -> Plan:
         """Return the plan for the project that has the override of `apply` from its start."""
@@ -194,7 +195,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
             "--without": ",".join(self.without),
             "--read-as": self.read_as,
             "--hosts": str(self.hosts or ""),
-            "--set-up": mask_command(self.set_up),  # they are printed and stored
+            "--set-up": seal_set_up(self.set_up),  # they are printed and stored
             "--apply": self.apply and os.path.relpath(self.apply),
         }
 

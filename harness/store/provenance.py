@@ -15,8 +15,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.secrets.masking import mask_command, mask_option
+from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.settings.registry import split_file
+from splitbrain.harness.core.settings.set_up_values import seal_set_up
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, map_copy_paths, map_file_names, read_plan
 from splitbrain.harness.store.trust import record_run
@@ -41,7 +42,7 @@ def store_plan(plan: Plan, path: Path) -> None:
     map_file_names(stored, shorten)
     stored.reuse_images = False  # a replay tests today's code
     stored.found_data = {}
-    stored.set_up = mask_command(plan.set_up)
+    stored.set_up = seal_set_up(plan.set_up)
     map_copy_paths(stored, shorten)
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)

@@ -27,6 +27,7 @@ from splitbrain.harness.core.events.node_names import read_node_labels, read_ser
 from splitbrain.harness.core.events.run import PhaseBegan, SweepProgress
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.secrets.masking import MASK, mask_option
+from splitbrain.harness.core.settings.client_arguments import hide_seals
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.kinds import make_report
@@ -166,7 +167,7 @@ def list_options(plan: Plan) -> tuple[str, ...]:
             flag = FLAGS.get(name, f"--{name.replace('_', '-')}")
             text = ",".join(map(str, value)) if isinstance(value, list) else _format_option(value)
             options.append(flag if value is True else f"{flag} {shlex.quote(text)}")
-    return tuple(map(escape_line, options))
+    return tuple(escape_line(hide_seals(option)) for option in options)
 
 
 def _format_option(value: Any) -> str:

@@ -21,7 +21,7 @@ from splitbrain.harness.core.settings.sealing import SEAL, seal, unseal
 
 ARGUMENTS = "args"  # the option that holds them
 # After one dash, only a letter is the name: the rest may be its value, as in -psecret.
-_OPTION_NAME = re.compile(r"-[A-Za-z]|--(?:[a-z]+(?:-[a-z]+)*(?:=|\Z))?")
+OPTION_NAME = re.compile(r"-[A-Za-z]|--(?:[a-z]+(?:-[a-z]+)*(?:=|\Z))?")
 _PLACEHOLDER = re.compile(r"\{(?:env|options)\.[\w.-]+\}")
 
 
@@ -33,14 +33,14 @@ def seal_arguments(text: str, folder: Path) -> str:
 
 
 def _seal_word(word: str, folder: Path) -> str:
-    name = match[0] if (match := _OPTION_NAME.match(word)) else ""
+    name = match[0] if (match := OPTION_NAME.match(word)) else ""
     value = word.removeprefix(name)
-    is_public = not value or SEAL.fullmatch(value) or _PLACEHOLDER.fullmatch(value) or _is_path(value, folder)
+    is_public = not value or SEAL.fullmatch(value) or _PLACEHOLDER.fullmatch(value) or is_existing_path(value, folder)
     return word if is_public else name + seal(value)
 
 
-def _is_path(value: str, folder: Path) -> bool:
-    """A bare word does not count, since a password may happen to equal the name of a folder, such as `postgres`."""
+def is_existing_path(value: str, folder: Path) -> bool:
+    """Return whether the value is a path. A bare word is none: a password may equal the name of a folder, such as `postgres`."""
     return ("/" in value or "." in value) and os.path.exists(folder / value)
 
 

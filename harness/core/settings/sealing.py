@@ -60,7 +60,7 @@ def _create_key() -> bytes:
                 _write_key(folder / KEY_FILE)
         if keys := _read_keys():
             return keys[0]
-    raise UsageError("the key that protects a client's arguments cannot be written", way_out="set XDG_STATE_HOME to a folder of yours")
+    raise UsageError("the key that protects your commands' arguments cannot be written", way_out="set XDG_STATE_HOME to a folder of yours")
 
 
 def _write_key(path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,9 @@ from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, DiskRequest
 from splitbrain.harness.core.secrets.masking import MASK_IN_COMMAND
+from splitbrain.harness.core.settings.client_arguments import hide_seals
 from splitbrain.harness.core.settings.registry import list_registered
+from splitbrain.harness.core.settings.sealing import SEAL
 from splitbrain.harness.core.util.formatting import print_progress
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, make_target
@@ -133,5 +136,8 @@ def _check_source(plan: Plan) -> None:
         if not os.path.isfile(file):
             hint = "give its path, or the name of a running project"
             raise UsageError(f"the Compose file {os.path.relpath(file)} does not exist", "nothing was started", hint)
-    if MASK_IN_COMMAND in plan.set_up:
+    if SEAL.search(plan.copy_source.set_up):
+        problem = "the values in the set-up command may be passwords, so only the user and machine that made the run can read them"
+        raise UsageError(problem, "nothing was started", f"give them again: --set-up {shlex.quote(hide_seals(plan.set_up))}")
+    if MASK_IN_COMMAND in plan.set_up:  # in a run of an earlier release
         raise UsageError("the set-up command was stored without its password", "nothing was started", "give it again: --set-up COMMAND")

@@ -104,6 +104,6 @@ class SecondSetUp:
         assert self._plan.copy is not None
         cancel, limit_s = threading.Event(), start_ready_timeout(self._system.target).limit_s
         try:
-            await asyncio.to_thread(repeat_set_up, self._plan.copy, self._plan.set_up, limit_s, cancel)
+            await asyncio.to_thread(repeat_set_up, self._plan.copy, self._plan.copy_source.set_up, limit_s, cancel)
         finally:
             cancel.set()

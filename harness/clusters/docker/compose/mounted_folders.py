@@ -32,7 +32,7 @@ SKIPPED_FOLDERS = frozenset({
     ".yarn", ".pnpm-store", ".gradle", ".m2", ".terraform", ".next", ".nuxt", ".cache", "__pycache__", ".mypy_cache",
     "locale", "locales", "lang", "i18n", "translations",
 })  # fmt: skip
-SYSTEM_FOLDER = re.compile(r"/|/(?:proc|sys|dev|run|var/run|var/lib/docker)(?:/.*)?")  # as a monitoring agent mounts them
+SYSTEM_FOLDER = re.compile(r"/|(?:/var)?/run|/dev|/(?:proc|sys|var/lib/docker)(?:/.*)?")  # as a monitoring agent mounts them
 
 
 @functools.cache  # a project is inspected many times

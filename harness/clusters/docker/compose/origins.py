@@ -22,6 +22,7 @@ from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_op
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.secrets.private_values import list_tokens
 from splitbrain.harness.core.secrets.secret_search import SECRETS_FOLDER, Settings
+from splitbrain.harness.core.secrets.settings_files import list_variables
 
 MAX_FILE_BYTES = 1 << 22
 SECTIONS = ("include", "extends", "env_file", "secrets")  # the keys below which a Compose file names other files
@@ -126,7 +127,7 @@ def _read_variables(contents: tuple[tuple[str, str], ...]) -> list[Mapping[str, 
     with contextlib.suppress(SetupError, yaml.YAMLError):
         if answer := _ask_compose([file for file, _ in contents]):
             return answer
-    return [variable for _, text in contents for variable in _split_lines(text)]
+    return [variable for _, text in contents for variable in list_variables(text)]
 
 
 def _ask_compose(files: Sequence[str]) -> list[Mapping[str, str]]:
@@ -141,10 +142,3 @@ def _ask_compose(files: Sequence[str]) -> list[Mapping[str, str]]:
         return []
     answer = yaml.load(completed.stdout, yaml.BaseLoader)["services"].values()  # this loader reads every value as a string
     return [{name: unescape_dollars(value) for name, value in (service.get("environment") or {}).items()} for service in answer]
-
-
-def _split_lines(text: str) -> Iterator[Mapping[str, str]]:
-    for line in text.splitlines():
-        name, _, value = line.partition("=")
-        if not line.lstrip().startswith("#"):
-            yield {name: value.strip()} if value.strip("= ") else {"": name}  # a later line of a value has no name

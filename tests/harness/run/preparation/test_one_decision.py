@@ -73,7 +73,7 @@ def project(tmp_path, monkeypatch):
 
     @contextlib.contextmanager
     def provide_copy(plan):
-        register_secrets(plan.set_up.split()[1:])
+        register_secrets(plan.copy_source.set_up.split()[1:])
         yield msgspec.structs.replace(plan, copy=Copy("1", "sb-1", "cluster.yaml") if plan.compose_files else None)
 
     def begin_run(run):
@@ -292,7 +292,9 @@ def test_look_prints_no_variable_of_a_container(project, capsys):
 @pytest.mark.costly
 def test_a_search_stores_its_set_up_without_the_passwords_that_its_copy_has_shown(project):
     prepare("search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2")
-    assert read_plan(Path("store/search-mine/plan.toml")).set_up == "./seed ***masked***"
+    stored = Path("store/search-mine/plan.toml")
+    assert "hunter2" not in stored.read_text() and read_plan(stored).copy_source.set_up == "./seed hunter2"
+    prepare("search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2")  # it is the same search
 
 
 def test_a_search_on_copies_names_the_nodes_that_would_not_come_back(project, capsys):

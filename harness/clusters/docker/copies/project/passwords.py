@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.docker.compose.mounted_folders import describe_
 from splitbrain.harness.clusters.docker.compose.origins import describe_env_files, read_origins
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secrets.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
+from splitbrain.harness.core.settings.set_up_values import describe_set_up
 
 PLACE_KEYS = (
     "image", "container_name", "domainname", "user", "working_dir", "volumes", "networks", "network_mode", "extra_hosts", "profiles",
@@ -29,6 +30,7 @@ def register_file_secrets(model: Model, source: CopySource) -> None:
     places = [model.get("name", ""), source.folder, *source.files]
     places += [each["name"] for key in ("volumes", "networks") for each in model.get(key, {}).values() if each and "name" in each]
     project = [Settings(commands=[[source.set_up]], places=places), Settings(variables=secrets, public=frozenset())]
+    project.append(replace(describe_set_up(source.set_up), public=origins.public))
     folders = [settings for path in dict.fromkeys(_list_folders(model)) for settings in describe_folder(path)]
     register_settings([*services, *project, *folders, *describe_env_files(origins.env_files)])
 

@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.compose import origins
+from splitbrain.harness.clusters.docker.compose import origins, scratch
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.project.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.project.resolve import resolve_model
@@ -117,6 +117,16 @@ def test_files_that_refer_to_themselves_are_read_once(project):
 def test_a_line_that_compose_rejects_is_not_quoted(problem):
     quoted = quote_last_words(Completed(1, "", f"failed to read a.env: line 3: {problem.format('made!up')}"))
     assert "a.env: line 3" in quoted and "made" not in quoted
+
+
+def test_compose_is_asked_in_a_folder_that_its_snap_can_read(project, monkeypatch):
+    def run(options, folder):
+        assert options[0].startswith(f"--file={project}/part/")
+        return Completed(0, "services: {file0: {environment: {A: read}}}", "")
+
+    monkeypatch.setattr(scratch, "choose_scratch_folder", lambda: project / "part")
+    monkeypatch.setattr(origins, "Compose", lambda: MagicMock(run=run))
+    assert origins.describe_env_files([str(project / ".env")])[1].variables == {"A": "read"}
 
 
 @pytest.mark.external
