@@ -144,7 +144,10 @@ class Reboot:
             if not each.is_down:
                 continue
             fate = Fate.FINISHED if each.is_finished_job(self._host.containers[name]) else Fate.GAVE_UP
-            self._absent[name] = Absentee(fate, each.code, each.policy, self._list_awaited(name, seen))
+            if fate is Fate.GAVE_UP and each.is_left_to_swarm:
+                self._absent[name] = Absentee(Fate.UNDECIDED, says="exited with 0, after which Swarm would try again, but the copy cannot")
+            else:
+                self._absent[name] = Absentee(fate, each.code, each.policy, self._list_awaited(name, seen))
 
     def _has_lost_needed(self) -> bool:
         return any(self._absent[name].fate is not Fate.FINISHED for name in self._host.list_needed() if name in self._absent)

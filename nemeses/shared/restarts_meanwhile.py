@@ -112,6 +112,6 @@ class RestartsMeanwhile:
 def _classify(seen: Sighting) -> Condition:
     if seen.is_ready:
         return "up"
-    if seen.is_down:
+    if seen.is_down and not seen.is_left_to_swarm:
         return "down"
     return "looping" if seen.is_restarting and seen.policy.retries >= LOOP_RETRIES else "silent"

@@ -164,6 +164,13 @@ def test_a_project_with_any_policy_passes_only_if_all_that_it_needs_comes_back()
         assert judge(engine).valid is (has_not_asked or (db == app == ALWAYS and exporter != THRICE))
 
 
+def test_swarm_with_a_limit_restarts_a_clean_exit_which_the_copy_can_do_only_at_the_boot():
+    limited = RestartPolicy("on-failure", 3, is_after_any_exit=True)
+    assert judge(play(db=Program(limited, code=0))).valid is True
+    assert judge(play(db=Program(ALWAYS), app=Program(limited, ends_s=0.0, code=0))).valid == "unknown"
+    assert judge(play(db=Program(ALWAYS), app=Program(limited, ends_s=0.0, code=1, retries=3))).valid is False
+
+
 def test_a_stored_run_that_does_not_say_who_uses_the_store_keeps_its_finding():
     engine = play(db=Program(ALWAYS), app=Program(THRICE, code=0))
     del engine.events[0]["host"]["containers"]["app"]["uses_store"]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
-from splitbrain.harness.check.remedies import returned_primaries
+from splitbrain.harness.check.remedies import restart_policies, returned_primaries
 from splitbrain.harness.check.timeline.weak_hosts import LOST_HOST
 from splitbrain.harness.core.events.projects import HostsAssumed
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
@@ -86,6 +86,10 @@ def _list_risks(layout: HostLayout) -> Iterator[Fix]:
         says = f"Swarm may put two replicas of {services} on one host, where they would use the same volume"
         action = f"Set deploy.placement.max_replicas_per_node: 1 on {services}, or put {{{{.Task.Slot}}}} into the volume's name"
         yield Fix(says, action, MECHANISM, cost="with that limit, each replica needs a host of its own", change=IN_STACK)
+    if services := _name(layout, lambda task: task.placement.max_restarts > 0):
+        says = f"max_attempts counts all restarts since the last update of {services}, however far apart; then Swarm leaves the task down"
+        action = f"Remove deploy.restart_policy.max_attempts from {services}, or add a `window`"
+        yield Fix(says, action, MECHANISM, cost=restart_policies.COST, change=IN_STACK)
     if layout.behind_address:
         services = format_name_list(layout.behind_address)
         says = f"{services} are behind service addresses, so a monitor may know a server by a load balancer's address, and never promote it"

@@ -57,12 +57,15 @@ def describe_missing_policy(services: Sequence[str]) -> str:
 
 def _describe_policies(host: Host, weak: Sequence[str]) -> str:
     without = host.name_services(name for name in weak if not host.containers[name].policy.is_set)
-    on_failure = host.name_services(name for name in weak if host.containers[name].policy.is_set)
+    limited = host.name_services(name for name in weak if host.containers[name].policy.is_after_any_exit)
+    on_failure = [service for service in host.name_services(weak) if service not in (*without, *limited)]
     clauses = []
     if without:
         clauses.append(f"{describe_missing_policy(without)}, so a crash or a reboot leaves {'it' if len(without) == 1 else 'them'} down")
     if on_failure:
         clauses.append(f"on-failure leaves {', '.join(on_failure)} down after an exit with 0, as at a shutdown, or after its last retry")
+    if limited:
+        clauses.append(f"max_attempts leaves {', '.join(limited)} down after the last attempt")
     return "; ".join(clauses)
 
 

@@ -144,7 +144,7 @@ def _describe_cause(boot: Boot, service: str, absentee: Absentee) -> str:
         return f"{service} {absentee.says}"
     if not policy.is_set:
         return describe_missing_policy([service])
-    if absentee.code == 0:
+    if absentee.code == 0 and not policy.is_after_any_exit:
         when = _describe_end(boot.occasion) if absentee.fate is Fate.NOT_STARTED else "after the boot"
         return _describe_clean_exit([service], when)
     retries = format_count(policy.max_retries, "retry", "retries")
@@ -159,6 +159,7 @@ def _join_causes(absences: Sequence[Absence]) -> str:
     """Return the causes in one sentence. Services without a policy share a clause, and so do those that were stopped cleanly."""
     without = [each for each in absences if not each.absentee.policy.is_set]
     clean = [each for each in absences if each not in without and each.absentee.fate is Fate.NOT_STARTED and each.absentee.code == 0]
+    clean = [each for each in clean if not each.absentee.policy.is_after_any_exit]
     causes = []
     if without:
         causes.append(describe_missing_policy(sorted({each.service for each in without})))

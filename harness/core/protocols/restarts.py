@@ -37,6 +37,11 @@ class Sighting(NamedTuple):
         """Whether it stays down unless somebody starts it."""
         return not self.is_running and not self.is_restarting
 
+    @property
+    def is_left_to_swarm(self) -> bool:
+        """Whether it is down only in the copy: it has exited with 0, and Swarm would try again."""
+        return self.is_down and self.code == 0 and self.policy.is_after_any_exit and self.policy.restarts_after(0)
+
     def is_finished_job(self, container: HostedContainer) -> bool:
         """Return whether it has ended as a job does that was still running before: without an error, and without ever having a port."""
         return self.is_down and self.code == 0 and not self.has_listened and not container.is_tested

@@ -39,6 +39,7 @@ class Placement(msgspec.Struct, frozen=True, omit_defaults=True):
     has_service_address  its name leads to a load balancer's address, and not to its tasks
     has_task_address     others may know its tasks' addresses all the same
     may_share_volume     it is one of several replicas, which use one volume if they meet on a host
+    max_restarts         after so many since the service's last update, Swarm leaves a task down; 0 for no such limit
     """
 
     service: str
@@ -50,6 +51,7 @@ class Placement(msgspec.Struct, frozen=True, omit_defaults=True):
     has_task_address: bool = False
     may_share_volume: bool = False
     update: Update = Update()
+    max_restarts: int = 0
 
 
 class Hosting(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -15,14 +15,19 @@ KILLED_CODE = 137  # the exit code after SIGKILL
 POWER_CUT_CODE = 255  # what newer Engines record for a container that was running when its host lost power
 RESTART_PROGRAM = "restart"  # that of a `Change` whose settings are SERVICE=POLICY
 ANY_EXIT = "any"  # the condition in `deploy.restart_policy` that makes it `always`
+ANY_EXIT_LABEL = "splitbrain.after-any-exit"  # on a copy's container whose `on-failure` stands for that condition with a limit
 
 
 class RestartPolicy(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A container's policy. `max_retries` is 0 for no limit, and `retries` counts the restarts since it was last started by hand."""
+    """A container's policy. `max_retries` is 0 for no limit, and `retries` counts the restarts since it was last started by hand.
+
+    `is_after_any_exit` says that Swarm would also spend a retry on an exit with 0, which Docker does not.
+    """
 
     name: str = NO_POLICY
     max_retries: int = 0
     retries: int = 0
+    is_after_any_exit: bool = False
 
     @property
     def is_set(self) -> bool:
@@ -39,13 +44,15 @@ class RestartPolicy(msgspec.Struct, frozen=True, omit_defaults=True):
         if self.name != ON_FAILURE:
             return self.is_permanent
         has_retries_left = self.max_retries == 0 or self.retries < self.max_retries
-        return code != 0 and has_retries_left
+        return (code != 0 or self.is_after_any_exit) and has_retries_left
 
 
 def read_restart_policy(inspection: Mapping[str, Any]) -> RestartPolicy:
     """Return the policy in a container's `docker inspect` output. Compose puts both `restart` and `deploy.restart_policy` there."""
     policy = (inspection.get("HostConfig") or {}).get("RestartPolicy") or {}
-    return RestartPolicy(policy.get("Name") or NO_POLICY, policy.get("MaximumRetryCount") or 0, inspection.get("RestartCount") or 0)
+    name, max_retries = policy.get("Name") or NO_POLICY, policy.get("MaximumRetryCount") or 0
+    labels = (inspection.get("Config") or {}).get("Labels") or {}
+    return RestartPolicy(name, max_retries, inspection.get("RestartCount") or 0, ANY_EXIT_LABEL in labels)
 
 
 class HostedContainer(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from typing import Any
 
 Model = dict[str, Any]  # a resolved Compose file in the long syntax; in a value, a literal $ is still written as $$
-MADE_UP = "x-made-up"  # marks a secret for which the copy is going to write a file of its own
+# In a service's entry for a config or secret: the file that the copy is going to write for it, or why it cannot, as a predicate.
+TASK_FILE, OBSTACLE = "x-task-file", "x-obstacle"
+AFTER_ANY_EXIT = "x-after-any-exit"  # marks a `restart_policy` with `on-failure` that stands for Swarm's `any` with a limit
 SHARED_NAMESPACES = ("network_mode", "pid", "ipc")
 
 

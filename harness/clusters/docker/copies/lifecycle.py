@@ -25,8 +25,8 @@ from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.changes.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks.disks import provide_disks, shorten_anonymous_volumes
-from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mount_made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
+from splitbrain.harness.clusters.docker.copies.hosts.task_file_mounts import mount_task_files
 from splitbrain.harness.clusters.docker.copies.isolation.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, list_binds
 from splitbrain.harness.clusters.docker.copies.isolation.command_gate import gate_commands, refuse_ungated_commands
@@ -123,7 +123,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
-                mount_made_up_secrets(engine, form)
+                mount_task_files(engine, form)
                 _provide_images(supply, form, settings)
             followers = list_followers(blueprint.model["services"], blueprint.data_services)  # while all mounts have the long syntax
             if settings.moves_subnets:
@@ -196,6 +196,8 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
     reading = choose_reading(model, source, lambda: find_original().is_started_from_files)
     if reading.says:
         say(reading.says)
+    if not settings.reuse_images:  # or else the first copy of the series has done so
+        reading.check_variables(compose, source)
     hosting = reading.adapt(model)
     source = msgspec.structs.replace(source, without=hosting.expand(source.without))
     settings.adapt(model)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import secrets
 import socket
 import sys
@@ -18,9 +19,10 @@ from typing import Any, NamedTuple
 
 import requests
 from docker.errors import APIError, NotFound
+from docker.types import Mount
 from docker.utils import version_gte
 
-from splitbrain.harness.clusters.docker.engine.engine import LABEL, ROLE, Engine, is_owner_alive
+from splitbrain.harness.clusters.docker.engine.engine import LABEL, ROLE, Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.engine.images import AGENT, helper_tag
 from splitbrain.harness.clusters.docker.engine.rootless import enter_engine_network
 from splitbrain.harness.clusters.docker.engine.streams import CHUNK, STDERR, FrameParser
@@ -166,6 +168,18 @@ def run_once(
     if not exit_mark or not code.isdecimal() or int(code) == TIMED_OUT:
         return HelperResult(TIMED_OUT, "", f"it timed out after {limit_s:g} s")
     return HelperResult(int(code), out, message)
+
+
+@contextlib.contextmanager
+def create_unstarted(engine: Engine, copy_id: str, image: str, mounts: Sequence[Mount] = ()) -> Iterator[str]:
+    """Yield a container that is never started. It has the copy's labels, so it goes with that if this process dies."""
+    name, labels = f"sb-once-{secrets.token_hex(4)}", run_labels(copy_id, os.getpid(), "once")
+    host = engine.api.create_host_config(network_mode="none", mounts=list(mounts))
+    try:
+        engine.api.create_container(image, entrypoint=["/never-started"], name=name, labels=labels, host_config=host)
+        yield name
+    finally:
+        remove_container(engine, name)
 
 
 def stop_helper(engine: Engine, container: str) -> None:

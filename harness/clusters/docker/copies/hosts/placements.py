@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.compose.model import Model, unescape_dollars
@@ -13,6 +13,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.records.hosts import HOST_LABEL, STOP_FIRST, Hosting, Placement, Storage, Update
 
 CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*([=!]=)\s*(\S.*?)\s*")
+NODE_LABEL = re.compile(r"((?:node|engine)\.labels\.)(.+)", re.IGNORECASE)
 OTHER_ROLE = {"manager": "worker", "worker": "manager"}
 NETWORK_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
 DURATION_PART, UNIT_S = re.compile(r"([\d.]+)(ns|us|ms|s|m|h)"), {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -64,17 +65,22 @@ def list_constraints(service: Model) -> tuple[str, ...]:
 
 def find_ties(services: Model, count: int) -> dict[str, Tie]:
     """Return the one host on which each of a stack's services can run, if there is one. `count` is the number of hosts, or 0."""
-    named = {_find_named_host(_read_constraints(service, "==")) for service in services.values()} - {""}
-    return {name: _find_tie(service, count, named) for name, service in services.items()}
+    spellings: dict[str, str] = {}
+
+    def spell(value: str) -> str:  # Swarm compares values in any case, so the first spelling stands for all
+        return spellings.setdefault(value.lower(), value)
+
+    named = {_find_named_host(_read_constraints(service, "==", spell)) for service in services.values()} - {""}
+    return {name: _find_tie(service, count, named, spell) for name, service in services.items()}
 
 
-def _find_tie(service: Model, count: int, named: set[str]) -> Tie:
+def _find_tie(service: Model, count: int, named: set[str], spell: Callable[[str], str]) -> Tie:
     if count == 1:
         return Tie(ONLY_HOST)
-    wanted, avoided = (_read_constraints(service, operator) for operator in ("==", "!="))
-    if host := read_host_label(service) or _find_named_host(wanted):
+    wanted, avoided = (_read_constraints(service, operator, spell) for operator in ("==", "!="))
+    if host := spell(read_host_label(service)) or _find_named_host(wanted):
         return Tie(host)
-    if labels := sorted(f"{key.split('.', 2)[2]}={value}" for key, value in wanted.items() if re.match(r"(node|engine)\.labels\.", key)):
+    if labels := sorted(f"{key.split('.', 2)[2]}={value}" for key, value in wanted.items() if NODE_LABEL.fullmatch(key)):
         return Tie(f"the host with {' and '.join(labels)}", is_by_label=True)
     if count != 2:
         return Tie()
@@ -86,9 +92,15 @@ def _find_tie(service: Model, count: int, named: set[str]) -> Tie:
     return Tie()
 
 
-def _read_constraints(service: Model, operator: str) -> dict[str, str]:
+def _read_constraints(service: Model, operator: str, spell: Callable[[str], str]) -> dict[str, str]:
     matches = filter(None, map(CONSTRAINT.fullmatch, list_constraints(service)))
-    return {match[1].lower(): match[3] for match in matches if match[2] == operator}
+    return {_normalize_key(match[1]): spell(match[3]) for match in matches if match[2] == operator}
+
+
+def _normalize_key(key: str) -> str:
+    """Only the name of a label is case-sensitive."""
+    label = NODE_LABEL.fullmatch(key)
+    return label[1].lower() + label[2] if label else key.lower()
 
 
 def _find_named_host(constraints: Mapping[str, str]) -> str:

@@ -7,9 +7,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.compose.model import Model
+from splitbrain.harness.clusters.docker.compose.program import Compose
 from splitbrain.harness.clusters.docker.copies.hosts.placements import read_labelled_hosting
 from splitbrain.harness.clusters.docker.copies.hosts.signs import find_stack_sign
 from splitbrain.harness.clusters.docker.copies.hosts.stacks import translate_stack
+from splitbrain.harness.clusters.docker.copies.hosts.unexported import refuse_unexported_variables
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.records.hosts import COMPOSE, STACK, Hosting
 
@@ -20,6 +22,11 @@ class Reading(NamedTuple):
     is_stack: bool
     hosts: int
     says: str = ""
+
+    def check_variables(self, compose: Compose, source: CopySource) -> None:
+        """Raise UsageError if what runs the project may get other variables than Compose gives the copy."""
+        if self.is_stack:
+            refuse_unexported_variables(compose, source)
 
     def adapt(self, model: Model) -> Hosting:
         """Make a resolved form of the project fit for Compose, and return where its services run."""

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import json
 import math
-import posixpath
 import re
 from collections import Counter
 
-from splitbrain.harness.clusters.docker.compose.model import Model
-from splitbrain.harness.clusters.docker.copies.hosts.made_up_secrets import mark_external_secrets
+from msgspec.structs import replace
+
+from splitbrain.harness.clusters.docker.compose.model import AFTER_ANY_EXIT, Model
 from splitbrain.harness.clusters.docker.copies.hosts.placements import check_host_count, read_duration_s
+from splitbrain.harness.clusters.docker.copies.hosts.task_files import list_made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.tasks import divide_into_tasks
 from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES
 from splitbrain.harness.core.records.hosts import Hosting
@@ -29,16 +30,17 @@ SWARM_DELAY, DOCKER_FIRST_DELAY_S = "5s", 0.1  # before a restart
 def translate_stack(model: Model, count: int) -> Hosting:
     """Rewrite the project in place, and return where its services run. `count` is the number of hosts, or 0 if that is not known."""
     model.update(json.loads(json.dumps(model)))  # YAML's anchors may have made several services share one object
-    stacks = _guess_stack_names(model)
+    stacks, limits = _guess_stack_names(model), {}
     for name, service in model["services"].items():
-        _set_restart_policy(service)
+        limits[name] = _set_restart_policy(service)
         for key in IGNORED_KEYS:
             service.pop(key, None)
         _add_names(service, [name, *(f"{stack}_{name}" for stack in stacks)])
-        _mount_configs(service, model["configs"])
-    if made_up := mark_external_secrets(model):
+    if made_up := list_made_up_secrets(model):
         model.setdefault(NOTES, []).append(f"external secrets have made-up values in the copy: {', '.join(made_up)}")
-    return check_host_count(Hosting(True, count, divide_into_tasks(model, stacks[0], count)))
+    placements = divide_into_tasks(model, stacks[0], count)
+    placements = {task: replace(each, max_restarts=limits[each.service]) for task, each in placements.items()}
+    return check_host_count(Hosting(True, count, placements))
 
 
 def _guess_stack_names(model: Model) -> list[str]:
@@ -50,17 +52,28 @@ def _guess_stack_names(model: Model) -> list[str]:
     return list(dict.fromkeys([*(stack for stack, _ in certain.most_common()), model["name"], *(stack for _, stack, _ in mentions)]))
 
 
-def _set_restart_policy(service: Model) -> None:
-    """Swarm restarts a task however it ends, unless its policy says otherwise. Without one, it heeds only `restart: on-failure`."""
+def _set_restart_policy(service: Model) -> int:
+    """Give a service the nearest of Docker's policies. Return after how many restarts since its last update Swarm gives up, or 0.
+
+    Swarm restarts a task however it ends, unless its policy says otherwise. Without one, it heeds only `restart: on-failure`.
+    Its limit holds for every condition (`shouldRestart` in https://github.com/moby/swarmkit), but Docker's only for `on-failure`.
+    """
     deploy = service.setdefault("deploy", {})
-    name, _, attempts = str(service.get("restart", "")).partition(":")
-    given = deploy.get("restart_policy") or ({"condition": name, "max_attempts": attempts} if name == ON_FAILURE else {})
+    name, _, count = str(service.get("restart", "")).partition(":")
+    given = deploy.get("restart_policy") or ({"condition": name, "max_attempts": count} if name == ON_FAILURE else {})
     is_job = str(deploy.get("mode")).endswith("-job")
     condition = given.get("condition") or ANY_EXIT
     policy: Model = {"condition": ON_FAILURE if is_job and condition == ANY_EXIT else condition}
-    if policy["condition"] == ON_FAILURE and int(given.get("max_attempts") or 0) > 0:  # Docker has no limit for the other conditions
-        policy["max_attempts"] = _match_attempts(int(given["max_attempts"]), read_duration_s(given.get("delay") or SWARM_DELAY))
     deploy["restart_policy"] = policy
+    attempts = int(given.get("max_attempts") or 0)
+    delay_s, window_s = read_duration_s(given.get("delay") or SWARM_DELAY), read_duration_s(given.get("window", ""))
+    # Only the restarts within the window count. If the delays alone fill it, there are never enough of them.
+    if condition not in (ANY_EXIT, ON_FAILURE) or attempts <= 0 or 0 < window_s <= attempts * delay_s:
+        return 0
+    if policy["condition"] == ANY_EXIT:
+        policy[AFTER_ANY_EXIT] = True
+    policy.update(condition=ON_FAILURE, max_attempts=_match_attempts(attempts, delay_s))
+    return 0 if window_s else attempts
 
 
 def _match_attempts(attempts: int, delay_s: float) -> int:
@@ -74,12 +87,3 @@ def _add_names(service: Model, names: list[str]) -> None:
         key: {"aliases": list(dict.fromkeys([*settings.get("aliases", ()), *names, *(f"tasks.{name}" for name in names)]))}
         for key, settings in (service.get("networks") or {"default": {}}).items()
     }
-
-
-def _mount_configs(service: Model, configs: Model) -> None:
-    """Turn configs with a file into the mounts that Compose 2 makes of them. Compose 1 would ignore them."""
-    for use in list(service.get("configs", ())):
-        if file := configs.get(use["source"], {}).get("file"):
-            service["configs"].remove(use)
-            target = posixpath.join("/", use.get("target") or use["source"])
-            service.setdefault("volumes", []).append({"type": "bind", "source": file, "target": target, "read_only": True})

@@ -1,4 +1,4 @@
-"""Gives each task of a stack what is its own under Swarm: the values of its templates, and the volumes of its host.
+"""Gives each task of a stack what is its own under Swarm: the values of its templates, its files, and the volumes of its host.
 
 Replicas that differ in these become services of their own, db-1, db-2 and so on. The others stay replicas of one service.
 """
@@ -23,6 +23,7 @@ from splitbrain.harness.clusters.docker.copies.hosts.placements import (
     list_constraints,
     read_update,
 )
+from splitbrain.harness.clusters.docker.copies.hosts.task_files import describe_task_files, read_templates
 from splitbrain.harness.clusters.docker.copies.hosts.templates import TEMPLATE, fill_templates, list_template_values, make_id
 from splitbrain.harness.clusters.docker.copies.isolation.networks import count_replicas
 from splitbrain.harness.clusters.docker.copies.project.data_services import are_peers, list_data_services
@@ -53,7 +54,7 @@ def divide_into_tasks(model: Model, stack: str, count: int) -> dict[str, Placeme
         for task in tasks:
             service = services[task.name] = copy.deepcopy(original)
             node_name = re.sub(r"[^\w.-]+", "-", task.tie.host or f"host-{task.slot}")
-            _fill_service(service, model["volumes"], list_template_values(stack, name, task.slot, node_name))
+            _fill_service(model, service, list_template_values(stack, name, task.slot, node_name))
             placements[task.name] = _describe(model, name, service, task, len(tasks))
             places[task.name] = _choose_place(task, name, ties, {store: originals[store] for store in data_services})
             for key in SWARM_ONLY_KEYS:
@@ -96,7 +97,7 @@ def _list_tasks(model: Model, name: str, tie: Tie, hosts: Sequence[str]) -> Iter
     replicas = count_replicas(service)
     if replicas > 1 and tie.is_by_label:  # then several hosts have that label
         tie = Tie()
-    if replicas <= 1 or not _do_tasks_differ(service, model["volumes"]):
+    if replicas <= 1 or not _do_tasks_differ(model, service):
         yield _Task(name, "1", tie, tie.host)
         return
     for number in range(1, replicas + 1):
@@ -109,26 +110,29 @@ def _choose_name(service: str, number: int, taken: Model) -> str:
     return _choose_name(f"{service}-task", number, taken) if name in taken else name
 
 
-def _do_tasks_differ(service: Model, volumes: Model) -> bool:
+def _do_tasks_differ(model: Model, service: Model) -> bool:
+    volumes = model["volumes"]
     mounts = [(mount, volumes.get(mount.get("source"))) for mount in service.get("volumes", ())]
-    has_templates = TEMPLATE.search(json.dumps([service.get("hostname"), service.get("environment"), mounts]))
-    return bool(has_templates) or any(classify_mount(mount, volumes) != "new" for mount in _list_writable_mounts(service))
+    texts = [json.dumps([service.get("hostname"), service.get("environment"), mounts]), *read_templates(model, service)]
+    return any(map(TEMPLATE.search, texts)) or any(classify_mount(mount, volumes) != "new" for mount in _list_writable_mounts(service))
 
 
 def _list_writable_mounts(service: Model) -> list[Model]:
     return [mount for mount in service.get("volumes", ()) if mount.get("source") and not mount.get("read_only")]
 
 
-def _fill_service(service: Model, volumes: Model, values: dict[str, str]) -> None:
+def _fill_service(model: Model, service: Model, values: dict[str, str]) -> None:
     """Fill in a task's templates. A volume with one in its name becomes a volume for each value."""
-    variables = service.get("environment") or {}
-    own_names = [values["Task.Name"]] if "Task.Name" in TEMPLATE.findall(json.dumps(variables)) else []  # that of its container
+    variables, volumes = service.get("environment") or {}, model["volumes"]
+    fields = TEMPLATE.findall("\n".join([json.dumps(variables), *read_templates(model, service)]))
+    own_names = [values["Task.Name"]] if "Task.Name" in fields else []  # that of its container
     if "hostname" in service:
         service["hostname"] = fill_templates(service["hostname"], values)
         own_names.append(service["hostname"])
     for settings in service["networks"].values():
         settings["aliases"] = list(dict.fromkeys([*settings["aliases"], *own_names]))
     variables.update({key: fill_templates(value, values) for key, value in variables.items() if isinstance(value, str)})
+    describe_task_files(model, service, values)
     for mount in service.get("volumes", ()):
         mount["target"] = fill_templates(mount["target"], values)
         if mount["type"] == "bind":
@@ -160,6 +164,7 @@ def _may_be_called_by_task(model: Model, name: str) -> bool:
     """Return whether the file gives others a name that leads to a task, and not to its service."""
     service = model["services"][name]
     settings = [[each.get(key) for key in ("environment", "command", "entrypoint")] for each in model["services"].values()]
+    settings += [list(read_templates(model, each)) for each in model["services"].values()]
     is_named = re.search(rf"tasks\.(\{{\{{|(\S*_)?{re.escape(name)}(?![\w-]))|\.Task\.Name", json.dumps(settings)) is not None
     return is_named or service.get("hostname", name) != name or count_replicas(service) > 1 or service["deploy"].get("mode") == "global"
 

@@ -6,7 +6,14 @@ import json
 import re
 from collections.abc import Collection, Iterator, Sequence
 
-from splitbrain.harness.clusters.docker.compose.model import MADE_UP, SHARED_NAMESPACES, Model, list_needed_services
+from splitbrain.harness.clusters.docker.compose.model import (
+    AFTER_ANY_EXIT,
+    OBSTACLE,
+    SHARED_NAMESPACES,
+    TASK_FILE,
+    Model,
+    list_needed_services,
+)
 from splitbrain.harness.clusters.docker.copies.isolation.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.isolation.change_lock import remove_locks
 from splitbrain.harness.clusters.docker.copies.isolation.differences import list_storage_differences
@@ -30,6 +37,7 @@ from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES, SEP
 from splitbrain.harness.clusters.docker.network.inspector import ADDED_GRACE_LABEL, DEFAULT_GRACE_S
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.records.restarts import ANY_EXIT_LABEL
 
 MOUNT_TYPES = ("bind", "volume", "tmpfs", "image")
 LOCAL_LOG_DRIVERS = ("json-file", "local")
@@ -153,7 +161,9 @@ def _find_refused_references(model: Model, service: Model) -> Iterator[tuple[str
             yield f"volumes: {mount['source']}", "is not declared under the top-level `volumes`"
     for section in ("secrets", "configs"):
         for use in service.get(section, ()):
-            if not {"file", "content", MADE_UP}.intersection(model[section].get(use["source"], ())):
+            if OBSTACLE in use:
+                yield f"{section}: {use['source']}", use[OBSTACLE]
+            elif TASK_FILE not in use and not {"file", "content"}.intersection(model[section].get(use["source"], ())):
                 yield f"{section}: {use['source']}", "is kept outside the project"
     for key, settings in service.get("networks", {}).items():
         if reason := _judge_network(model["networks"].get(key), settings):
@@ -222,6 +232,8 @@ def _isolate_service(blueprint: Blueprint, service: Model) -> None:
     if service.get("stop_grace_period") is None:  # Docker Desktop would allow 1 s, and an Engine may have a default of its own
         service["stop_grace_period"] = f"{DEFAULT_GRACE_S}s"
         service["labels"][ADDED_GRACE_LABEL] = "1"
+    if (service.get("deploy", {}).get("restart_policy") or {}).pop(AFTER_ANY_EXIT, False):
+        service["labels"][ANY_EXIT_LABEL] = "1"
     for section in ("deploy", "build"):  # a container inherits its image's labels
         service.get(section, {}).pop("labels", None)
     if service.get("logging", {}).get("driver") not in LOCAL_LOG_DRIVERS:  # the Engine's default driver may send logs out too

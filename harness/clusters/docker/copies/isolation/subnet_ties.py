@@ -7,12 +7,10 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import posixpath
-import secrets
 import tarfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from copy import deepcopy
 from ipaddress import ip_network
 from pathlib import PurePosixPath
@@ -26,8 +24,8 @@ from splitbrain.harness.clusters.docker.copies.isolation.binds import list_sourc
 from splitbrain.harness.clusters.docker.copies.isolation.images import list_image_users
 from splitbrain.harness.clusters.docker.copies.isolation.networks import list_fixed_subnets
 from splitbrain.harness.clusters.docker.copies.project.blueprint import Blueprint
-from splitbrain.harness.clusters.docker.engine.engine import Engine, root_cause, run_labels
-from splitbrain.harness.clusters.docker.engine.helper import remove_container
+from splitbrain.harness.clusters.docker.engine.engine import Engine, root_cause
+from splitbrain.harness.clusters.docker.engine.helper import create_unstarted
 from splitbrain.harness.clusters.docker.engine.images import helper_tag
 from splitbrain.harness.clusters.docker.nodes.watch import DOCKER_ERRORS
 from splitbrain.harness.core.protocols.copies import Copy, FixedSubnets
@@ -96,7 +94,7 @@ def _find_tie_in_mounts(engine: Engine, copy_id: str, fixed: FixedSubnets, searc
     if not fixed.paths:
         return ""
     mounts = [Mount(f"{SOURCES}/{index}", path, type="bind", read_only=True) for index, path in enumerate(fixed.paths)]
-    with _create_container(engine, copy_id, helper_tag(), mounts) as container:
+    with create_unstarted(engine, copy_id, helper_tag(), mounts) as container:
         mention = _search_download(engine, search, f"{container}/archive?path={SOURCES}")
     if mention is None:
         return ""
@@ -108,23 +106,11 @@ def _find_tie_in_images(engine: Engine, copy_id: str, fixed: FixedSubnets, searc
     for image in fixed.images:
         if text := search.patterns.find_reference(json.dumps(engine.api.inspect_image(image)["Config"]).encode()):
             return f"the image {image} names {text}"
-        with _create_container(engine, copy_id, image) as container:
+        with create_unstarted(engine, copy_id, image) as container:
             mention = _search_download(engine, search, f"{container}/export")
         if mention is not None:
             return f"/{mention.file} in the image {image} names {mention.text}"
     return ""
-
-
-@contextlib.contextmanager
-def _create_container(engine: Engine, copy_id: str, image: str, mounts: Sequence[Mount] = ()) -> Iterator[str]:
-    """Yield a container that is never started. It has the copy's labels, so it goes with that if this process dies."""
-    name, labels = f"sb-once-{secrets.token_hex(4)}", run_labels(copy_id, os.getpid(), "once")
-    host = engine.api.create_host_config(network_mode="none", mounts=list(mounts))
-    try:
-        engine.api.create_container(image, entrypoint=["/never-started"], name=name, labels=labels, host_config=host)
-        yield name
-    finally:
-        remove_container(engine, name)
 
 
 def _search_download(engine: Engine, search: AddressSearch, resource: str) -> Mention | None:

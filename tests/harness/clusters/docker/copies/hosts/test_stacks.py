@@ -1,23 +1,20 @@
 """A stack file is told from a Compose file, and its copy gets what Swarm would give it."""
 
 import json
-import stat
-import subprocess
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies.hosts import made_up_secrets
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
 from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
-from splitbrain.harness.clusters.docker.engine.helper import HelperResult
 from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ONEOFF, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.records.hosts import Update
+from splitbrain.harness.core.records.restarts import read_restart_policy
 
 DB = {"image": "redis", "volumes": ["data:/data:rw"]}
 SOURCE = CopySource(("/shop/compose.yaml",))
@@ -93,7 +90,9 @@ def test_a_plain_file_stays_as_it_is_and_the_engine_is_not_asked():
         ({"restart": "no"}, {"condition": "any"}),
         ({"restart": "on-failure:3"}, {"condition": "on-failure", "max_attempts": 7}),  # 12.7 s, for 15 s
         ({"restart": "always", "deploy": {"restart_policy": {"condition": "none"}}}, {"condition": "none"}),
-        ({"deploy": {"restart_policy": {"delay": "5s", "max_attempts": 3}}}, {"condition": "any"}),
+        ({"deploy": {"restart_policy": {"condition": "none", "max_attempts": 3}}}, {"condition": "none"}),
+        ({"deploy": {"restart_policy": {"delay": "10s", "window": "20s", "max_attempts": 3}}}, {"condition": "any"}),
+        ({"deploy": {"restart_policy": {"condition": "on-failure", "window": "15s", "max_attempts": 3}}}, {"condition": "on-failure"}),
         ({"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": -1}}}, {"condition": "on-failure"}),
         ({"deploy": {"mode": "replicated-job"}}, {"condition": "on-failure"}),
     ],
@@ -103,6 +102,35 @@ def test_swarm_restarts_by_default_and_in_no_order(settings, policy):
     app = model["services"]["app"]
     assert app["deploy"]["restart_policy"] == policy
     assert app.keys().isdisjoint(["restart", "depends_on", "container_name"])
+
+
+@pytest.mark.parametrize(
+    ("policy", "restarts_after_0", "max_restarts"),
+    [({}, True, 3), ({"condition": "any", "window": "2m"}, True, 0), ({"condition": "on-failure"}, False, 3)],
+)
+def test_attempts_run_out_under_every_condition(policy, restarts_after_0, max_restarts):
+    model, hosting = translate({"db": {**DB, "deploy": {"restart_policy": {"max_attempts": 3, **policy}}}})
+    db = isolate_model(model, SOURCE, "abc123").model["services"]["db"]
+    assert db["deploy"]["restart_policy"] == {"condition": "on-failure", "max_attempts": 7}
+    container = {"Config": {"Labels": db["labels"]}, "HostConfig": {"RestartPolicy": {"Name": "on-failure", "MaximumRetryCount": 7}}}
+    fresh, spent = (read_restart_policy(container | {"RestartCount": count}) for count in (0, 7))
+    assert (fresh.restarts_after(0), fresh.restarts_after(1)) == (restarts_after_0, True)
+    assert not spent.restarts_after(0) and not spent.restarts_after(1)
+    assert hosting.placements["db"].max_restarts == max_restarts
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "hosts", "is_one_host"),
+    [
+        ("node.hostname == Node1", "Node.Hostname == node1", 0, True),
+        ("node.labels.zone == A", "NODE.labels.zone == a", 0, True),
+        ("node.labels.zone == a", "node.labels.Zone == a", 0, False),
+        ("node.hostname != Node1", "node.hostname != node1", 2, True),
+    ],
+)
+def test_only_the_name_of_a_label_is_case_sensitive(first, second, hosts, is_one_host):
+    a, b = (each.host for each in translate({"a": constrain(first), "b": constrain(second)}, hosts)[1].placements.values())
+    assert a and b and (a == b) == is_one_host
 
 
 def test_replicas_get_their_own_volumes_templates_and_swarms_names():
@@ -194,24 +222,6 @@ def test_what_a_task_finds_on_another_host(volume, storage):
 def test_the_settings_of_an_update():
     _, hosting = translate({"db": constrain(update_config={"order": "start-first", "parallelism": 0, "delay": "1m30s"})})
     assert hosting.placements["db"].update == Update("start-first", 0, 90.0)
-
-
-def test_an_external_secret_is_a_file_on_the_host_of_the_engine(monkeypatch, tmp_path):
-    def run_once(_engine, command, *_):
-        script = command[-1].replace("/run/secrets", str(tmp_path)).replace(made_up_secrets.BY_PATH, str(tmp_path))
-        return HelperResult(subprocess.run([*command[:-1], script]).returncode, "", "")
-
-    monkeypatch.setattr(made_up_secrets, "run_once", run_once)
-    engine = Mock()
-    engine.api.create_volume.return_value = {"Name": "v", "Mountpoint": str(tmp_path)}
-    secrets = {"key": {"external": True, "name": "a key; $(false)"}}
-    model, _ = translate({"db": {"image": "redis", "secrets": [{"source": "key", "target": "word"}]}}, secrets=secrets)
-    blueprint = isolate_model(model, SOURCE, "abc123")
-    made_up_secrets.mount_made_up_secrets(engine, blueprint)
-    (mount,) = blueprint.model["services"]["db"]["volumes"]
-    assert (mount["target"], mount["read_only"], blueprint.model["secrets"]) == ("/run/secrets/word", True, {})
-    assert Path(mount["source"]).read_text() == made_up_secrets.make_up_value("a key; $(false)")
-    assert Path(mount["source"]).stat().st_mode & stat.S_IROTH
 
 
 def test_the_names_of_a_task_and_of_its_stack_are_filled_in():
