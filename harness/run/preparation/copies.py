@@ -139,5 +139,5 @@ def _check_source(plan: Plan) -> None:
     if SEAL.search(plan.copy_source.set_up):
         problem = "the values in the set-up command may be passwords, so only the user and machine that made the run can read them"
         raise UsageError(problem, "nothing was started", f"give them again: --set-up {shlex.quote(hide_seals(plan.set_up))}")
-    if MASK_IN_COMMAND in plan.set_up:  # in a run of an earlier release
+    if MASK_IN_COMMAND in plan.copy_source.set_up:  # in a run of an earlier release
         raise UsageError("the set-up command was stored without its password", "nothing was started", "give it again: --set-up COMMAND")

@@ -71,3 +71,9 @@ def test_the_settings_that_a_command_changes_stay_readable():
     command = """redis-cli config set min-replicas-to-write 1; psql -c "ALTER SYSTEM SET synchronous_standby_names = '*'" | cat"""
     register_file_secrets({"services": {}}, CopySource(("compose.yaml",), set_up=command))
     assert get_registered_secrets() == set()
+
+
+def test_a_command_that_an_earlier_release_has_masked_is_not_run():
+    plan = Plan("redis", compose_files=["compose.yaml"], set_up=seal_set_up("sh seed.sh -p ***masked***"))
+    with pytest.raises(UsageError, match="without its password"), provide_copy(plan):
+        pass
