@@ -90,8 +90,15 @@ def play_trial(folder: Path, arguments: Sequence[str], moment: Moment, name: str
         run = subprocess.Popen(
             [*SPLITBRAIN, "run", *arguments], cwd=folder, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0
         )
-    is_signalled = await_moment(run, log, moment)
+    began = time.monotonic()
+    try:
+        is_signalled = await_moment(run, log, moment)
+    except KeyboardInterrupt:  # it does not reach the run's process group
+        run.terminate()
+        run.wait()
+        raise
     last_line = "".join(log.read_text().splitlines()[-1:])[:60]
+    when = f"{time.monotonic() - began:.0f} s in all, after {last_line!r}"
     if is_signalled:
         send = os.killpg if name == "INT" else os.kill  # a terminal signals the whole group
         send(run.pid, signal.Signals[f"SIG{name}"])
@@ -110,7 +117,7 @@ def play_trial(folder: Path, arguments: Sequence[str], moment: Moment, name: str
     left = (left | list_things(temporary)) - before
     summary = "".join(heal.stdout.splitlines()[-1:])
     has_passed = end.startswith("exit") and not heal.returncode and not left
-    return has_passed, f"after {last_line!r}: {end}; {' '.join(words)}: {summary!r}; left: {', '.join(sorted(left)) or 'nothing'}"
+    return has_passed, f"{when}: {end}; {' '.join(words)}: {summary!r}; left: {', '.join(sorted(left)) or 'nothing'}"
 
 
 def main() -> int:
