@@ -195,7 +195,7 @@ def run_case(name: str, start_project: Callable[[], str], mode: str) -> dict[str
     case, store, is_exhaustive, is_first = CASES[name], INSTALLED / "store" / name, mode == "exhaustive", mode == "first"
     options = [*(["--trial", case.scenario] if case.scenario else []), *(["--exhaustive"] if is_exhaustive else [])]
     file = str(write_scenarios(case).relative_to(TOP))
-    options += ["--compose", start_project(), "--yes-outside", "--store", str(store), "--no-html"]
+    options += ["--compose", start_project(), "--yes-outside", "--allow-faults=kill", "--store", str(store), "--no-html"]
     code, first, seconds = run_timed("run", file, *options, stops_at_first=is_first)
     if code not in (0, 1, 2) and not (is_first and first):
         return {"passed": False, "exit": code}

@@ -128,7 +128,7 @@ def record_case(name: str, start_project: Callable[[], str]) -> dict[str, Any]:
         options, variables = ["--compose", str(case.folder / "compose.yaml")], {"BUGS": case.planted}
     else:
         command.append(project := start_project())
-        options = ["--compose", project, "--yes", "--yes-outside"]
+        options = ["--compose", project, "--yes", "--yes-outside", "--allow-faults=kill"]
         variables = {"BASE_URL": f"http://{wait_for_service(*case.ready, project)}"}
     options += ["--store", str(store), "--no-html"]
     options += ["--time-limit", limit] if (limit := read_option("time-limit")) else []

@@ -101,7 +101,17 @@ def record_batch(names: list[str], naming: str, variant: str, code: Path) -> Row
     (passed := store.with_name(f"{PROJECT}.passed")).parent.mkdir(parents=True, exist_ok=True)
     tests = ["sh", "-c", '"$@" && touch "$0"', str(passed)]  # a recording goes on after a failed test, which would look like a miss
     tests += [sys.executable, str(FOLDER / "e2e.py"), wait_for_service("web", 8000, "/health", PROJECT), *names]
-    options = ["--compose", PROJECT, "--yes", "--yes-outside", "--store", str(store), "--no-html", *shlex.split(read_option("with"))]
+    options = [
+        "--compose",
+        PROJECT,
+        "--yes",
+        "--yes-outside",
+        "--allow-faults=kill",
+        "--store",
+        str(store),
+        "--no-html",
+        *shlex.split(read_option("with")),
+    ]
     command = [sys.executable, "-u", "-P", "-m", "splitbrain", "run", *options, "--", *tests]
     output = subprocess.DEVNULL if "--quiet" in sys.argv else None
     environment, start = os.environ | {"PYTHONPATH": str(code)}, time.monotonic()

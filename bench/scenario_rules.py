@@ -82,7 +82,15 @@ def run_setup(name: str, setup: Setup) -> dict[str, Any]:
             run_checked([*compose, "exec", "-T", "front", "python3", "-m", "first_table"], folder, setup.environment)
         store = INSTALLED / "store" / name
         code, output, seconds = run_splitbrain(
-            "run", str(scenarios.relative_to(TOP)), "--compose", project, "--yes-outside", "--store", str(store), timeout_s=TIMEOUT_S
+            "run",
+            str(scenarios.relative_to(TOP)),
+            "--compose",
+            project,
+            "--yes-outside",
+            "--allow-faults=kill",
+            "--store",
+            str(store),
+            timeout_s=TIMEOUT_S,
         )
     finally:
         run_checked([*compose, "down", "-v", "-t", "1"], folder, setup.environment)

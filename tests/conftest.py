@@ -49,19 +49,18 @@ def pytest_runtest_protocol(item):
         return (yield)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SPLITBRAIN_SLOWDOWN", "1")  # time limits do not grow with the load, so messages that quote one are stable
-        _imitate_restart_trial(patch)
         if not item.get_closest_marker("forks"):
             check_inline(patch)
         return (yield)
 
 
-def _imitate_restart_trial(patch):
-    """Let imitated projects return whole from restarts. The trial's own tests undo this."""
-    from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
-    from splitbrain.harness.run.preparation import facts, preview
+@pytest.fixture
+def every_fault_allowed(monkeypatch):
+    """Let the commands of a test that is not about consent behave as if --allow-faults named every fault."""
+    from tests.harness.prepared import EVERY_FAULT
 
-    for module in (facts, preview):
-        patch.setattr(module, "gather_evidence", lambda *_: RestartEvidence(""))
+    for command in ("run", "search", "shrink"):
+        monkeypatch.setattr(f"splitbrain.harness.cli.commands.{command}_command.read_allowed_faults", lambda *_: EVERY_FAULT)
 
 
 def pytest_runtest_setup(item):

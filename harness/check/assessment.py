@@ -21,7 +21,7 @@ from splitbrain.harness.check.explanations.load_rate import describe_missed_rate
 from splitbrain.harness.check.explanations.run_facts import INTERRUPTED_AT
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.repeated_errors import explain_repeating_error
-from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
+from splitbrain.harness.check.restarts.left_broken import PROJECT_HARMS
 from splitbrain.harness.check.row_verdict import ACCEPT, CACHE, JudgedRow, Try, judge_row
 from splitbrain.harness.core.decisions.overload import describe_overload
 from splitbrain.harness.core.errors import UsageError
@@ -189,7 +189,7 @@ def _rank(row: AssessedRow, linked: str) -> tuple[float, ...]:
 
 def _add_reasons(results: Results, record: AssessmentRecord, decision: Decision, rows: Sequence[AssessedRow]) -> None:
     """Say why the verdict is what it is, and what it does not cover."""
-    doubts = sorted(decision.doubts, key=lambda doubt: doubt.reason.code != LEFT_BROKEN)  # that is about the user's own project
+    doubts = sorted(decision.doubts, key=lambda doubt: doubt.reason.code not in PROJECT_HARMS)  # those are about the user's own project
     reasons = [_name_part(doubt, record) for doubt in doubts]
     if decision.valid is False:
         violations = _unite(results.parts[row.part].list_reasons() for row in rows if row.valid is False)
@@ -204,7 +204,7 @@ def _add_reasons(results: Results, record: AssessmentRecord, decision: Decision,
 def _name_part(doubt: Doubt, record: AssessmentRecord) -> Reason:
     """Return the reason of a doubt, with the row that it is about."""
     for part in (*record.parts, *record.first_tries):
-        if doubt.part and part.folder == doubt.part and doubt.reason.code != LEFT_BROKEN:
+        if doubt.part and part.folder == doubt.part and doubt.reason.code not in PROJECT_HARMS:
             return replace(doubt.reason, headline=f"{part.failure} in {part.service}: {doubt.reason.headline}")
     return doubt.reason
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 import typer
 
 from splitbrain.harness.cli.command_classes import Group
-from splitbrain.harness.core.errors import EXIT_USAGE, SplitbrainError, format_error
+from splitbrain.harness.core.errors import EXIT_USAGE, SplitbrainError, UnnamedFaultsError, format_error
 from splitbrain.harness.core.util.formatting import escape_lines
 
 COMMANDS_BY_MODULE = {
@@ -63,6 +63,11 @@ def main(arguments: list[str]) -> int:
     try:
         code = _build_command(*arguments[:1])(args=arguments, prog_name="splitbrain", standalone_mode=False)
         return code if isinstance(code, int) else 0
+    except UnnamedFaultsError as error:
+        from splitbrain.harness.cli.unnamed_faults import format_refusal
+
+        print(escape_lines(format_error(format_refusal(error, arguments))), file=sys.stderr)
+        return error.exit_code
     except SplitbrainError as error:
         print(escape_lines(format_error(str(error))), file=sys.stderr)  # the message may quote untrusted output of a service
         return error.exit_code

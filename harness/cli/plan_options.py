@@ -37,6 +37,10 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     apply_options(plan, options, only=to_apply)
     if "apply" in explicit and not plan.apply:  # an unset variable must not test the unchanged project
         raise UsageError("--apply is empty", way_out="give a Compose override: --apply fix.yaml")
+    if "nemesis" in explicit and not plan.nemesis:  # nor pass without any fault
+        raise UsageError("--nemesis is empty", way_out=f"name its faults, or write --nemesis {defaults.NO_FAULTS}")
+    if replay is not None and not replay.names_nemesis and _leaves_faults_open(plan):
+        plan.nemesis = ["default"]
     if replay is not None and to_apply & {"nemesis", "schedule"} == {"schedule"}:
         plan.nemesis = []  # a replay replaces the plan's random faults
     elif replay is not None and to_apply & {"nemesis", "schedule"} == {"nemesis"}:
@@ -88,6 +92,11 @@ def _drop_stored_copy(plan: Plan, given: set[str]) -> None:
     """Let the plan of a run on a copy attach to a running project instead. What the user has just given stays, to be refused."""
     for name in COPY_OPTIONS.intersection(STORED_FIELDS) - given:
         setattr(plan, name, getattr(Plan(""), name))
+
+
+def _leaves_faults_open(plan: Plan) -> bool:
+    """Return whether a plan for the user's containers says nothing about its faults."""
+    return bool(plan.attach) and not (plan.urls or plan.nemesis or plan.schedule or plan.steps or plan.crash)
 
 
 def _use_client_program(plan: Plan, program: str) -> None:

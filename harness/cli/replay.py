@@ -44,6 +44,7 @@ class Replay:
         self._run = path.parent if of_run else find_run_folder(path)
         if self._run is not None:
             adopt_round_length(self.plan, self._run)
+        self.names_nemesis = "nemesis" in load_toml(path)  # a stored plan has every key
         self._recorded = is_recorded(path)
         # Keep the values from before the caller's overrides: whatever the user overrides needs no consent.
         self._raw_plan = read_plan(path, locate=False)

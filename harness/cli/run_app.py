@@ -31,6 +31,7 @@ from splitbrain.harness.cli.shared_options import (
     AgentImage,
     AgentNamespace,
     AllowCode,
+    AllowFaults,
     CheckMemory,
     CheckTimeout,
     Consistency,
@@ -107,7 +108,7 @@ Examples:
     splitbrain run                                 # a copy of compose.yaml
     splitbrain run --max-outage 30s --max-loss 1s  # with your objectives
     splitbrain run --nemesis assess,power-cut      # only this failure
-    splitbrain run --compose shop                  # the running project shop
+    splitbrain run --compose shop                  # the running project shop; it asks first
 """
 
 
@@ -151,6 +152,7 @@ def run(
     selection: ContainerOptions,
     via: Via = "",
     keep_data: Annotated[bool, flag("--keep-data", "Do not delete the test data afterwards.", ATTACH)] = False,
+    allow_faults: AllowFaults = [],
     yes_outside: Annotated[bool, flag("--yes-outside", "Accept that a running application may send real mail or calls.", ATTACH)] = False,
     record: Annotated[bool, flag("--record", "Record your requests until you press Enter, instead of a command's.", RECORDING)] = False,
     accept: Annotated[str, value("FILE", "TOML file with the accepted findings of an assessment or a recording.", group=CHECKING)] = "",

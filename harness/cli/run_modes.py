@@ -19,7 +19,7 @@ TUNING_OPTIONS = {  # never a consent: users must see what they can agree to
     *("timeout", "memory", "max_connections", "max_traffic"),
     *("project_directory", "agent_image", "agent_namespace", "ssh_user", "ssh_key", "ssh_jump", "no_html"),
 }
-_ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes", "yes_outside"}
+_ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes", "yes_outside", "allow_faults"}
 _OF_APPLICATIONS = {"trial", "exhaustive"}
 _STARTED = {"nodes", "cluster", "keep"}
 _BY_URL = {"urls", "max_connections", "max_traffic", "keep_data", "isolation_table", "yes"}

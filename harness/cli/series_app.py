@@ -24,6 +24,7 @@ from splitbrain.harness.cli.shared_options import (
     LOAD,
     OUTPUT,
     AllowCode,
+    AllowFaults,
     Consistency,
     Jobs,
     Json,
@@ -192,6 +193,7 @@ def shrink(
     scheduler: Scheduler = "",
     allow_code: AllowCode = False,
     yes: Yes = False,
+    allow_faults: AllowFaults = [],
     set_up: SetUp = "",
 ) -> int:
     """Reduce a failing run to a minimal reproduction.
@@ -210,7 +212,7 @@ def shrink(
     from splitbrain.harness.experiments.machines import use_scheduler
 
     with use_scheduler(scheduler):
-        return shrink_command(run, ShrinkOptions(anomaly, for_, jobs, store, allow_code, urls or (), yes, scheduler, set_up))
+        return shrink_command(run, ShrinkOptions(anomaly, for_, jobs, store, allow_code, urls or (), yes, scheduler, set_up, allow_faults))
 
 
 @app.command(cls=RepeatWarningCommand)
@@ -248,6 +250,7 @@ def search(
     selection: ContainerOptions,
     via: Via = "",
     yes: Yes = False,
+    allow_faults: AllowFaults = [],
     scheduler: Scheduler = "",
     allow_code: AllowCode = False,
 ) -> int:
@@ -280,7 +283,7 @@ def search(
     from splitbrain.harness.cli.commands.search_command import SearchOptions, search_command
     from splitbrain.harness.experiments.machines import use_scheduler
 
-    options = SearchOptions(for_, jobs, name, random, shrink, stop_on_anomaly, allow_code, explicit, yes, scheduler)
+    options = SearchOptions(for_, jobs, name, random, shrink, stop_on_anomaly, allow_code, explicit, yes, scheduler, allow_faults)
     with use_scheduler(scheduler):
         return search_command(given, options)
 

@@ -97,6 +97,9 @@ Yes = Annotated[
     bool,
     flag("--yes", "Answer yes to questions about writing to a running system, a dangerous fault you named, or a restore.", ADVANCED),
 ]
+AllowFaults = Annotated[
+    list[str], value("NAMES", "Let Splitbrain choose these faults for a running system, without asking: kill,partition.", group=ATTACH)
+]
 SshHosts = Annotated[
     list[str], value("H1,H2", "One host per node, each [user@]host[:port][=address]; or @FILE with one per line.", group=SSH)
 ]

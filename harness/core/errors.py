@@ -7,6 +7,8 @@ assertions.
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Sequence
 
 from splitbrain.harness.core.secrets.masking import mask, mask_distinctive
 
@@ -40,6 +42,20 @@ class SplitbrainError(Exception):
 
 class UsageError(SplitbrainError):
     """A wrong option, name or file: exit 254."""
+
+
+class UnnamedFaultsError(UsageError):
+    """A script has named no fault for a running system.
+
+    faults        those that the run would have got
+    copy_options  the options that select a copy of the system; none for pods
+    """
+
+    def __init__(self, seen: str, left: str, faults: Sequence[str], copy_options: Sequence[str]) -> None:
+        hints = [f"test a disposable copy: {shlex.join(copy_options)}"] if copy_options else []
+        hints += [f"allow its faults: --allow-faults {','.join(faults)}"] if faults else []
+        super().__init__(seen, left, "; or ".join(hints))
+        self.faults, self.copy_options = faults, copy_options
 
 
 class SetupError(SplitbrainError):

@@ -16,12 +16,12 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.events.cluster import NotRemoved
+from splitbrain.harness.core.events.cluster import NotRemoved, RestartedUnasked
 from splitbrain.harness.core.events.node_names import read_node_labels
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.nemesis.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.run.planning.setup import add_route_hazards
+from splitbrain.harness.run.planning.setup import add_plan_hazards
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 
@@ -79,7 +79,7 @@ class AttachedSeries:
 
     def judge(self, plan: Plan, state: ClusterState) -> Clearance:
         """Return what the gate decides for runs of this plan, on a cluster in this state."""
-        hazards = add_route_hazards(plan, state.hazards)
+        hazards = add_plan_hazards(plan, state.hazards)
         return judge_faults(load_faults(plan.own_faults), hazards, self.named)
 
     def admit_run(self, plan: Plan) -> None:
@@ -128,7 +128,7 @@ class AttachedSeries:
 
 
 def _read_damage(folder: Path) -> str:
-    """Return what a run says it could not restore: nodes that do not serve again, and faults or data that it could not remove."""
+    """Return what a run says it could not restore: nodes that do not serve again, unasked restarts, and faults or data that are left."""
     events = read_events(folder / "events.jsonl")
     labels = read_node_labels(events)
     problems = []
@@ -136,6 +136,8 @@ def _read_damage(folder: Path) -> str:
         match event:
             case NotRecovered():
                 problems.append(f"{labels.get(event.node, event.node)} does not serve again ({event.says})")
+            case RestartedUnasked():
+                problems.append(f"{event.container} {event.problem}")
             case NotRemoved():
                 problems.append(" ".join(event.says.split()))
     return "; ".join(problems)

@@ -35,6 +35,7 @@ from splitbrain.harness.core.errors import (
     strip_error_prefix,
 )
 from splitbrain.harness.core.settings.compose_option import split_compose_files
+from splitbrain.harness.core.settings.defaults import ALLOW_FAULTS
 from splitbrain.harness.core.util.command_record import get_temporary_prefix
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
@@ -214,6 +215,8 @@ def run_in_subprocess(plan: Plan, html: bool = True, confirmed: bool = False) ->
         write_plan(plan, path)
         # The file has the URLs without their credentials, so they are passed as the user passed them: as arguments.
         arguments = [str(path), *plan.urls, *([] if html else ["--no-html"]), *(["--yes"] if confirmed else [])]
+        if plan.admission.allow_faults:  # consent is never stored in a plan's file
+            arguments += [ALLOW_FAULTS, ",".join(plan.admission.allow_faults)]
         limit_s = plan.healthy + plan.max_fault_phase_s + plan.check_timeout + SLACK_S
         if plan.compose_files or split_compose_files(plan.compose):
             return run_arguments(arguments, limit_s + COPY_SLACK_S, removes_copy=not plan.keep)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
@@ -12,12 +12,14 @@ from splitbrain.harness.core.decisions.retries import compute_retry_wait_s
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import inspect_selection, open_system
+from splitbrain.harness.run.preparation.fault_consent import FaultChoice, choose_among, choose_for_plan, merge_choices
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.startup import read_ready_timeout
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, ProjectReport, describe_independent
@@ -25,10 +27,12 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
 
 
-def open_attached_series(request: Request, jobs: int, scheduler: str, named: Collection[str] | None = None) -> tuple[Plan, AttachedSeries]:
+def open_attached_series(
+    request: Request, jobs: int, scheduler: str, named: Collection[str] | None = None, repeated: Sequence[str] = ()
+) -> tuple[Plan, AttachedSeries]:
     """Decide as `run` would, and return the plan and the guard of the series. Raise SplitbrainError if it must not start.
 
-    `named` has the faults that the user has asked for by name; by default, those of the plan.
+    By default, the faults are those of the plan. A series that brings its own has `repeated` them, and the user has `named` some of those.
     """
     refuse_parallel_runs(request.plan, jobs, scheduler)
     with open_system(request) as facts:
@@ -39,23 +43,32 @@ def open_attached_series(request: Request, jobs: int, scheduler: str, named: Col
 
     def inspect() -> ClusterState:
         project = inspect_selection(faulted)
-        state = _summarize(faulted, project, was_detected=has_survey and decision.system is not None)
-        doubts = facts.evidence.list_doubts(project.systems[0].settings if project.systems else {})
-        return state._replace(hazards=replace(state.hazards, unproven=doubts))
+        return _summarize(faulted, project, was_detected=has_survey and decision.system is not None)
 
     state = inspect()
     if state.trouble:
         message = f"the cluster is not healthy, so its recovery from a run could not be checked: {state.trouble}"
         raise SetupError(message, "nothing was touched", "repair it first; `splitbrain look` shows its state")
     if named is None:
-        named = set_up(decision.make_plan()).schedule([]).clearance.named
-    obtain_consent(decision)
+        named, choice = set_up(plan).schedule([]).clearance.named, _choose_for_search(plan)
+    else:
+        choice = choose_among(repeated, plan, state.hazards, named)
+    plan = obtain_consent(decision, choice).make_plan()
     limit_s = read_ready_timeout(plan)
     if limit_s is None:
         limit_s = max(scale_limit(STARTUP_LIMIT_S), compute_retry_wait_s(decision.system.retry_s if decision.system else 0.0))
     guard = AttachedSeries(inspect, state._replace(risk=decision.risk), named, request.confirmed, limit_s)
     guard.state = state  # a risk that has arisen since the question is not accepted
     return plan, guard
+
+
+def _choose_for_search(plan: Plan) -> FaultChoice:
+    """Return the faults of a search, which adds those of the mix to the default episodes."""
+    choices = [choose_for_plan(plan)]
+    if not plan.schedule and not set(plan.nemesis).isdisjoint(defaults.NEMESIS_NAMES):
+        choices.append(choose_for_plan(replace(plan, nemesis=[], schedule="mix")))
+    merged = merge_choices(choices)
+    return merged._replace(unallowed=[name for name in merged.unallowed if name not in plan.nemesis])
 
 
 def _summarize(plan: Plan, project: ProjectReport, was_detected: bool) -> ClusterState:

@@ -1,4 +1,4 @@
-"""Describes the containers that were running or healthy before a run, and are not afterwards."""
+"""Describes the containers that were running or healthy before a run, and are not afterwards or have restarted unasked."""
 
 from __future__ import annotations
 
@@ -10,7 +10,4 @@ def describe_broken_containers(results: Results) -> str:
     names_by_problem: dict[str, list[str]] = {}
     for name, problem in results.broken_containers.items():
         names_by_problem.setdefault(problem, []).append(name)
-    if not names_by_problem:
-        return ""
-    groups = [f"{', '.join(names)} ({problem})" for problem, names in names_by_problem.items()]
-    return f"worked before the run, but not after it: {'; '.join(groups)}"
+    return "; ".join(f"{', '.join(names)} ({problem})" for problem, names in names_by_problem.items())

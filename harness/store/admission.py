@@ -17,6 +17,7 @@ class Admission(msgspec.Struct, frozen=True):
 
     inspected           the system has passed the preflight check, so the run's process need not repeat it
     confirmed           the user has given --yes
+    allow_faults        the faults that the user lets Splitbrain choose: with --allow-faults, at a terminal, or by naming a row
     may_reduce_clients  the user has not chosen --concurrency
     connections         the most that the clients may open to one server, so that the application keeps its share; 0 if unlimited
     has_room_for_readers  that share also allows the readers beside the load of a row
@@ -65,3 +66,4 @@ class Admission(msgspec.Struct, frozen=True):
     odd_members: tuple[str, ...] = ()
     proxies: tuple[ProxyContainer, ...] = ()
     hosts: HostLayout = HostLayout()
+    allow_faults: tuple[str, ...] = ()

@@ -78,7 +78,7 @@ class Results(msgspec.Struct):
     services           in a Compose project: node -> its service, with its number if the service is scaled
     versions           node -> the version of the system that it reported
     left_behind        what the run changed and could not restore, such as a container that is still down; one sentence each
-    broken_containers  container -> what is wrong with it, for those that were running or healthy before the run and are not afterwards
+    broken_containers  container -> what is wrong with it, for those that no longer work after the run, or have restarted unasked
     cut_short          if it ended early: when and why
     several_primaries  when more nodes than usual claimed to be primary
     staleness          how far the reads were behind; null if that was not measured

@@ -32,6 +32,7 @@ from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.project_selection import select_project
 from splitbrain.harness.store.kinds import is_stored_run
 from splitbrain.harness.store.results import Results
+from splitbrain.harness.testing.compose import list_implied_faults
 
 HEAL_TIMEOUT_S = 60.0  # for healing, the last reads and the verdict of an interrupted run
 PR_SET_PDEATHSIG = 1
@@ -87,6 +88,8 @@ def run(
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     if settings.get("compose"):
+        if not settings.get("isolation_table"):  # that injects none
+            settings.setdefault("allow_faults", list_implied_faults(settings["compose"]))
         settings["compose"] = format_compose(settings["compose"])
     verb = "search" if settings.get("crash_points") else "run"
     words = [sys.executable, "-P", "-m", "splitbrain", verb, *([os.fspath(target)] if target else []), "--json"]

@@ -19,11 +19,18 @@ from typing import Any
 
 from splitbrain.harness.clusters.docker.compose.compose_program import choose_program
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.settings.registry import list_registered
 from splitbrain.harness.core.util.deadlines import Deadline
 
 MAX_OUTPUT_CHARS = 600  # characters of compose's output in an error
 READY_TIMEOUT_S, POLL_INTERVAL_S = 300.0, 0.25
 STARTING = "is still starting"
+_disposable: set[str] = set()  # the projects that this process has started for its tests
+
+
+def list_implied_faults(compose: object) -> list[str]:
+    """Return the faults that a value of `compose=` allows by itself: all on a project that was started only to be tested, else none."""
+    return list(list_registered("faults")) if isinstance(compose, str) and compose in _disposable else []
 
 
 class ComposeProjects:
@@ -48,6 +55,7 @@ class ComposeProjects:
         name = re.sub(r"[^-_a-z0-9]", "", f"{path.parent.name.lower()}-{secrets.token_hex(3)}").lstrip("-_")
         self._admit(name, path)
         self._up[name] = path
+        _disposable.add(name)
         process = self._compose(name, "up", "--detach", "--build")
         if (
             problem := (process.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {process.returncode}")

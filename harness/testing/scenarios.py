@@ -24,6 +24,7 @@ from splitbrain.harness.run.preparation.project_files import settle_project_file
 from splitbrain.harness.run.preparation.project_selection import read_compose
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.testing.calls import Judged, format_compose, print_message
+from splitbrain.harness.testing.compose import list_implied_faults
 
 
 def run_scenarios(
@@ -51,12 +52,13 @@ def run_scenarios(
     env_file: str | os.PathLike[str] | Sequence[str | os.PathLike[str]] = (),
     project_directory: str | os.PathLike[str] = "",
     yes_outside: bool = False,
+    allow_faults: str | Sequence[str] = (),
 ) -> Judged:
     """Test a copy of Compose files, a running compose project, or the pods of a namespace, with these scenarios, and return the verdict.
 
     `ready`, `service`, `within`, `allow`, `ignore`, `data`, `given` and `headers` are the keys at the top of a scenario file; `trial`,
-    `time_limit`, `exhaustive`, `profile`, `without`, `set_up`, `env_file`, `project_directory` and `yes_outside` are the command's options.
-    Progress goes to stderr unless `quiet`. Raise UsageError or SetupError if nothing was tested.
+    `time_limit`, `exhaustive`, `profile`, `without`, `set_up`, `env_file`, `project_directory`, `yes_outside` and `allow_faults` are the
+    command's options. Progress goes to stderr unless `quiet`. Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     if not all(isinstance(each, Scenario) for each in scenarios):
@@ -79,7 +81,8 @@ def run_scenarios(
     plan.cluster = plan.attached_cluster
     check_attach(plan)
     copy_hint = "" if namespace else 'test a disposable copy, by giving the Compose file: compose="compose.yaml"'
-    confirm_running_application(suite, plan, lambda: copy_hint, accepts_real_effects=yes_outside)
+    allowed = ([allow_faults] if isinstance(allow_faults, str) else allow_faults) or list_implied_faults(compose)
+    confirm_running_application(suite, plan, lambda: copy_hint, accepts_real_effects=yes_outside, allow_faults=allowed)
     with interrupt_on_hangup(), _provide_copy(plan) as attached:
         end = _complete_run(ScenarioRun(suite, attached, settings, quiet=quiet), settings)
     if end.exit_code == EXIT_INTERRUPTED or end.results is None:

@@ -194,7 +194,7 @@ class ScheduleDriver:
     def _build_context(self, request: ScheduleRequest, cluster: ScheduleCluster, path: Path | None) -> ScheduleContext:
         # A line that kills a web server is no consent to a mix that kills all nodes.
         is_named_by_lines = path is not None and "named" not in load_schedule(path)
-        reserved = self.clearance.unproven.union(self.clearance.dangerous) if is_named_by_lines else frozenset()
+        reserved = self.clearance.only_named.union(self.clearance.dangerous) if is_named_by_lines else frozenset()
         impossible = (self.faults.keys() - self.clearance.permitted.keys()) | reserved
         return ScheduleContext(
             self.faults,

@@ -38,7 +38,6 @@ from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.isolation import SESSION_SETTINGS, InnodbAdapter
 from splitbrain.targets.mariadb.promises import PROMISES
 from splitbrain.targets.mariadb.replication_lag import find_lag
-from splitbrain.targets.mariadb.settings import read_settings
 from splitbrain.targets.mariadb.url import read_mysql_url
 from splitbrain.targets.mariadb.variables import is_on, read_session_variables
 from splitbrain.targets.sql.client import APPENDS_OPTION, schema_name
@@ -113,7 +112,6 @@ class Mariadb(SqlDatabase):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mariadb)
-    read_volatile_settings = staticmethod(read_settings)
     read_live_settings = staticmethod(original_settings.read_live_settings)
     stored_settings = (original_settings.STORED_SETTINGS,)
     find_primaries = staticmethod(topology.find_primaries)

@@ -12,12 +12,17 @@ from typing import Any
 
 from splitbrain.harness.core.protocols.original_settings import Files, LiveSetting, StoredSettings
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.targets.mariadb.settings import NO_SETTINGS, ROLE_VARIABLES
 from splitbrain.targets.mariadb.topology import connect
 from splitbrain.targets.mariadb.variables import is_on, read_variables
 
 PERSISTED_FILE, IDENTITY_FILE = "mysqld-auto.cnf", "auto.cnf"
 NOTHING_PERSISTED = '{"Version": 1, "mysql_server": {}}'
+# Positions in the data, and what a server takes from its host's name.
+NO_SETTINGS = re.compile(
+    r"gtid_(slave_pos|binlog_state|executed|purged|owned)|server_uuid|hostname|report_host|pid_file|log_error|(general|slow_query)_log_file"
+    r"|relay_log|(relay_log|log_bin)_(basename|index)|group_replication_local_address"
+)
+ROLE_VARIABLES = ("read_only", "super_read_only")
 # The server's identity and peers, and what depends on files that the copy lacks.
 OWN_SETTINGS = re.compile(
     r"server_id|bind_address|ssl_.*|group_replication_(group_(name|seeds)|view_change_uuid|ip_.*list|bootstrap_group)"

@@ -53,7 +53,6 @@ from splitbrain.targets.mongodb import (
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
 from splitbrain.targets.mongodb.connection import PORT, ask_if_allowed, load_library
 from splitbrain.targets.mongodb.promises import PROMISES
-from splitbrain.targets.mongodb.settings import read_settings
 from splitbrain.targets.mongodb.url import read_servers
 from splitbrain.targets.tls import TLS_OPTIONS
 
@@ -108,7 +107,6 @@ class Mongodb(Database):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mongodb)
-    read_volatile_settings = staticmethod(read_settings)
     read_live_settings = staticmethod(original_settings.read_live_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)

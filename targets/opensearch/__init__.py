@@ -124,7 +124,6 @@ class Opensearch(Database):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_opensearch)
-    read_volatile_settings = staticmethod(preflight.read_transient_settings)
     read_live_settings = staticmethod(index_settings.read_live_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_client_risks = staticmethod(fixes.read_client_risks)

@@ -141,13 +141,6 @@ async def list_durabilities(connection: SearchConnection) -> set[str]:
     return set()
 
 
-async def read_transient_settings(access: Access) -> dict[str, str]:
-    """Return the cluster's settings that a restart of all nodes discards."""
-    async with topology.connect(access) as connection:
-        layers = await connection.ask("GET", "/_cluster/settings", flat_settings="true")
-    return {name: str(value) for name, value in layers["transient"].items()}
-
-
 async def _read_settings(connection: SearchConnection) -> dict[str, Any]:
     """Return the cluster's settings in effect, or {} if this user may not read them."""
     with contextlib.suppress(Denied, Rejected):

@@ -54,7 +54,6 @@ from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
 from splitbrain.targets.postgres.isolation import PostgresAdapter
 from splitbrain.targets.postgres.patroni_failover import Patroni, inspect_patroni
 from splitbrain.targets.postgres.promises import PROMISES
-from splitbrain.targets.postgres.settings import read_settings
 from splitbrain.targets.postgres.streaming import is_primary_or_streaming
 from splitbrain.targets.postgres.url import read_postgres_url
 from splitbrain.targets.postgres.wal_recycling import recycle_wal
@@ -113,7 +112,6 @@ class Postgres(SqlDatabase):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_postgres)
-    read_volatile_settings = staticmethod(read_settings)
     read_live_settings = staticmethod(original_settings.read_live_settings)
     stored_settings = original_settings.STORED_SETTINGS
     find_primaries = staticmethod(topology.find_primaries)

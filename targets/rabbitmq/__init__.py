@@ -115,7 +115,6 @@ class RabbitMQ(Database):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     read_memory_budget = staticmethod(read_memory_budget)
-    read_volatile_settings = staticmethod(preflight.read_limits)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)

@@ -200,15 +200,6 @@ async def read_memory_budget(access: Access) -> MemoryBudget | None:
     return MemoryBudget("vm_memory_high_watermark", min(sizes), "publishers are blocked sooner") if sizes else None
 
 
-async def read_limits(access: Access) -> dict[str, str]:
-    """Return the limits that rabbitmqctl changes only until a restart. Raise Definite if the management plugin does not tell."""
-    clusters = await _query_management_api(access.site.nodes, access.site, access.options, NODES_PATH)
-    if not clusters:
-        raise Definite("no management plugin answers")
-    settings = {"vm_memory_high_watermark": "mem_limit", "disk_free_limit": "disk_free_limit"}
-    return {name: str(sorted(str(member.get(column)) for member in clusters[0])) for name, column in settings.items()}
-
-
 async def _query_management_api(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], path: str) -> list[ApiResponse]:
     """Request a path from every node that has the management plugin, and return the successful responses."""
     if options.get("management"):

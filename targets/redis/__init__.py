@@ -47,7 +47,6 @@ from splitbrain.targets.redis.former_addresses import LOST_PEERS, has_lost_peers
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_login, check_permissions, inspect_redis
 from splitbrain.targets.redis.sentinels import Sentinels, inspect_sentinels
-from splitbrain.targets.redis.settings import read_settings
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of, find_shards
 from splitbrain.targets.redis.url import read_redis_url
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -122,7 +121,6 @@ class Redis(Database):
     check_login = staticmethod(check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(inspect_redis)
-    read_volatile_settings = staticmethod(read_settings)
     read_live_settings = staticmethod(original_settings.read_live_settings)
     stored_settings = (original_settings.STORED_SETTINGS,)
     find_primaries = staticmethod(topology.find_primaries)

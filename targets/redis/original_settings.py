@@ -9,7 +9,6 @@ from collections.abc import Collection
 
 from splitbrain.harness.core.protocols.original_settings import Files, LiveSetting, StoredSettings
 from splitbrain.harness.core.protocols.site import Access
-from splitbrain.targets.redis.settings import OWN_ADDRESSES, ROLE_SETTINGS, read_sentinel
 from splitbrain.targets.redis.topology import ask, sentinel_nodes
 
 FILE_NAMES = ("*redis*.conf", "*valkey*.conf", "*sentinel*.conf")
@@ -18,6 +17,9 @@ OWN_SETTINGS = re.compile(
     r"requirepass|(master|primary)(auth|user)|user|aclfile|include|dir|tls-.*|(replica|slave)-announce-.*"
     r"|auth-(pass|user)|sentinel-(pass|user)|announce-.*|myid|known-.*|.*-epoch"
 )
+OWN_ADDRESSES = re.compile(r"bind|bind-source-addr|.*-announce-(ip|ipv4|ipv6|client-ipv4|client-ipv6|hostname|human-nodename)")
+ROLE_SETTINGS = ("replicaof", "slaveof")
+SENTINEL_SETTINGS = ("quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs")
 # What a failover or a Sentinel has written. A start script makes such a file anew, with the copy's own peers.
 LEARNT_STATE = re.compile(r"^\s*((replicaof|slaveof)\s+[\d.:]+\s|sentinel myid)", re.MULTILINE | re.IGNORECASE)
 DIRECTIVE = re.compile(r"[A-Za-z][\w.-]*")  # another program's file may have such a name, and lines like `password=x`
@@ -81,11 +83,18 @@ def write_files(own: Files, original: Files, names: Collection[str]) -> Files:
     return written
 
 
+async def _read_sentinel(access: Access) -> dict[str, str]:
+    """Return the settings that the node's Sentinel has for each primary."""
+    replies = await ask(access, "SENTINEL", "MASTERS", sentinel=True)
+    primaries = [dict(zip(reply[::2], reply[1::2], strict=True)) for reply in replies]
+    return {f"{name} of {primary['name']}": str(primary.get(name)) for primary in primaries for name in SENTINEL_SETTINGS}
+
+
 async def read_live_settings(access: Access) -> dict[str, LiveSetting]:
     """Return the settings of the node's server and Sentinel that decide what a failure costs."""
     settings = {}
     if access.node in sentinel_nodes(access.site, access.options):
-        for name, value in (await read_sentinel(access)).items():
+        for name, value in (await _read_sentinel(access)).items():
             settings[name] = LiveSetting(value, f"set {name} to {value} in the configuration of {{service}}")
     if access.node.instance is None or access.node.instance.serves:
         reply = await ask(access, "CONFIG", "GET", "*")

@@ -86,9 +86,11 @@ class Project:
 
     def __init__(self):
         self.survey, self.injected, self.driver, self.ops = IN_MEMORY, set(), None, []
+        self.allowed = FAULTS  # what the user gives as --allow-faults
 
     def run(self, target="etcd", yes=False, **options):
-        given = {"target": target, "compose": "shop", "time_limit": 10.0, "seed": 1, "allow_commands": True, "allow_code": True, **options}
+        given = {"target": target, "compose": "shop", "time_limit": 10.0, "seed": 1, "allow_commands": True, "allow_code": True}
+        given |= {"allow_faults": self.allowed, "yes": yes, **options}
         with contextlib.ExitStack() as resources:
             decision, _ = prepare_run(given, set(given), resources)
             plan = decision.make_plan()
@@ -227,7 +229,7 @@ def by_fallback(project, fault):
 
 
 def by_search(project, fault, nemesis="default"):
-    _, series = open_series(Plan("etcd", "docker", compose="shop", nemesis=[nemesis]))
+    _, series = open_series(Plan("etcd", "docker", compose="shop", nemesis=[nemesis]), allow_faults=project.allowed)
     Path("generated.toml").write_text(GeneratedSchedule([line(fault)], "").format_toml(series.named))
     project.run(schedule="generated.toml", yes=True)
 
@@ -258,6 +260,7 @@ def replay_earlier_release(project, folder):
 def shrink(project, folder):
     case = shrink_command._read_test_case(folder, allow_code=True)
     case.plan.schedule = ""
-    case, series = shrink_command._admit_attached(case, folder, shrink_command.ShrinkOptions("", "1m", 1, "store", yes=True))
+    options = shrink_command.ShrinkOptions("", "1m", 1, "store", yes=True, allow_faults=project.allowed)
+    case, series = shrink_command._admit_attached(case, folder, options)
     write_case(case, Path("case-plan.toml"), Path("case.toml"), series)
     project.run("case-plan.toml", yes=True)

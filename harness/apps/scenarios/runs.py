@@ -12,7 +12,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -33,7 +33,8 @@ from splitbrain.harness.core.secrets.masking import get_registered_secrets, mask
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.report.kinds import RunReport, make_report
-from splitbrain.harness.run.preparation.consent import confirm_use
+from splitbrain.harness.run.preparation.consent import confirm_use, name_attached
+from splitbrain.harness.run.preparation.fault_consent import FaultChoice, ask_about_faults, read_allowed_faults, settle_questions
 from splitbrain.harness.run.preparation.real_effects import ask_about_real_effects
 from splitbrain.harness.run.progress.live import LiveView, is_terminal
 from splitbrain.harness.run.supervise import ProcessExit
@@ -47,6 +48,7 @@ from splitbrain.harness.store.trials import INTERRUPTED, UNFINISHED, TrialLog, f
 
 STORE_INTERVAL_S = 1.0
 MAX_STORING_SHARE = 0.03  # of the time; a long log is stored less often
+CRASH_FAULT = "kill"  # the name by which a user allows the crashes of trials
 
 
 class ScenarioRun:
@@ -181,11 +183,27 @@ class ScenarioRun:
 
 
 def confirm_running_application(
-    suite: Suite, plan: Plan, suggest_copy: Callable[[], str], *, accepts_real_effects: bool, is_confirmed: bool = True
+    suite: Suite,
+    plan: Plan,
+    suggest_copy: Callable[[], str],
+    *,
+    accepts_real_effects: bool,
+    allow_faults: Iterable[str] = (),
+    is_confirmed: bool = True,
 ) -> None:
-    """Raise UsageError if trials would play on a running application without the user's consent: --yes-outside, and --yes at a terminal."""
-    if accepts_real_effects or not plan.is_borrowed:
-        confirm_use(plan, is_confirmed)
+    """Raise UsageError if trials would play on a running application without the user's consent.
+
+    That takes --yes-outside, `kill` among the allowed faults, and at a terminal --yes. An answer there stands in for each.
+    """
+    may_crash = CRASH_FAULT in read_allowed_faults(allow_faults, plan)
+    if not plan.is_borrowed:
+        return
+    if accepts_real_effects:
+        choice = FaultChoice([] if may_crash else [CRASH_FAULT], rows=["the trials crash the application's containers at their messages"])
+        questions = settle_questions(plan, choice)
+        confirm_use(plan, is_confirmed, asks_about_faults=bool(questions))
+        if questions:
+            ask_about_faults(name_attached(plan), choice)
         return
     risks = [
         "outside hosts are blocked only during the run, so mail or payments that the trials leave in a queue are sent after it",

@@ -15,7 +15,7 @@ from splitbrain.harness.check.explanations.load_rate import describe_missed_rate
 from splitbrain.harness.check.interface.inside import collect_inside_facts
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.decisions.overload import describe_overload
-from splitbrain.harness.core.events.cluster import Figures, LeftBehind, LeftBroken, NotRemoved
+from splitbrain.harness.core.events.cluster import Figures, LeftBehind, LeftBroken, NotRemoved, RestartedUnasked
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, UnexpectedExit
 from splitbrain.harness.core.events.faults import FaultInterrupted
@@ -46,7 +46,7 @@ def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls |
     results.cut_short = describe_early_end(events, folder)
     results.several_primaries = polls.list_overlaps()
     results.left_behind = _collect_messages(events.select(LeftBehind)) or _collect_messages(events.select(NotRemoved))
-    results.broken_containers = {event.container: event.problem for event in events.select(LeftBroken)}
+    results.broken_containers = {event.container: event.problem for event in events.select(RestartedUnasked, LeftBroken)}
     failures = _collect_messages(event for event in events.select(RunCrashed, HookFailed) if not event.cut_short)
     figures = [event for event in events.select(Figures) if event.figures.get("warning")]
     results.warnings = [*failures, *(f"{event.node} {event.figures['warning']}" for event in figures)]

@@ -8,7 +8,7 @@ from splitbrain.harness.core.util.acknowledgement import acknowledge_interrupts
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.experiments.assessment.room import measure_baseline
 from splitbrain.harness.experiments.assessment.stage import Stage
-from splitbrain.harness.experiments.assessment.wishes import check_wishes, may_assess, refuse_row_options, wants_assessment
+from splitbrain.harness.experiments.assessment.wishes import check_wishes, may_assess
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
@@ -28,9 +28,6 @@ def prepare_assessment_or_run(request: Request, accept_file: str, quiet: bool, r
     baseline = measure_baseline()
     system = resources.enter_context(ExitStack())
     facts = system.enter_context(open_system(request))
-    if wants_assessment(request, facts):
+    if may_assess(request):
         return Assessment(request, Stage(request, facts, system, baseline), record, quiet)
-    refuse_row_options(request)
-    decision = decide(request, facts)
-    obtain_consent(decision)
-    return decision
+    return obtain_consent(decide(request, facts))

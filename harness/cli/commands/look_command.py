@@ -28,7 +28,7 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.preparation.application import Api, format_application, read_openapi_option
 from splitbrain.harness.run.preparation.consent import SYSTEM_FILE_HINT
 from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts, inspect_selection, open_system
-from splitbrain.harness.run.preparation.preview import add_evidence, add_preview, foresee_evidence
+from splitbrain.harness.run.preparation.preview import add_preview
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import (
     format_assessment_command,
@@ -105,17 +105,13 @@ def _show_project(request: Request, facts: Facts, as_json: bool, details: bool) 
     detection.unknown, detection.containers = [], {}  # they have secrets
     if not plan.ssh:
         for system in detection.systems:
-            facts = foresee_evidence(facts, system)
-            add_evidence(facts, system)
             add_preview(request, facts, system)
     _add_application_commands(plan, detection)
     if facts.database is not None and detection.systems and not detection.systems[0].wrong:
         _show_database(detection, deepcopy(facts.database.system))
-        add_evidence(facts, detection.systems[0])
         if facts.database.stated_failover_s is not None:  # the commands must not override it with the database's
             plan = msgspec.structs.replace(plan, target_options={"T": facts.database.stated_failover_s, **plan.target_options})
     for system in detection.systems:
-        system.settings = {}  # a short password could be guessed from its digest
         _add_system_commands(msgspec.structs.replace(request, plan=plan), system, detection)
     if plan.namespace:
         detection.not_tried = f"that takes an agent pod: {shlex.join(['splitbrain', 'doctor', *list_project_options(plan)])}"

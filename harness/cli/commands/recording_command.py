@@ -61,7 +61,10 @@ def build_recorded_run(options: Mapping[str, Any], explicit: set[str], resources
     if plan.compose_files:
         refuse_running_original(plan.copy_source)
     suggest_copy = partial(suggest_recording_on_copy, plan, wishes.command)
-    confirm_running_application(suite, plan, suggest_copy, accepts_real_effects=options["yes_outside"])  # the run asks about the data
+    # The run itself asks about the data.
+    confirm_running_application(
+        suite, plan, suggest_copy, accepts_real_effects=options["yes_outside"], allow_faults=options["allow_faults"]
+    )
     plan = resources.enter_context(provide_copy(plan, is_application=True))
     settings = Settings(limit_s, "", options["exhaustive"], options["scope"], options["shard"])
     return RecordedRun(suite, plan, settings, bool(options["quiet"] or options["json"]), wishes)

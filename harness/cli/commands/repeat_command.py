@@ -24,6 +24,7 @@ from splitbrain.harness.core.util.formatting import escape_line, escape_lines, f
 from splitbrain.harness.core.verdicts.undecided import Undecided, describe_undecided
 from splitbrain.harness.experiments.fix_check import MAX_RUNS, FixVerdict, Series, Symptom, append_series, decide_fixed, read_series
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run, run_plan
+from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
@@ -69,6 +70,9 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], prepare_run: 
         outcome = _count(end, symptom, series, undecided)
         if not options["quiet"] and not options["json"]:
             print(escape_line(f"run {number} of {options['repeat']} ({end.folder.name}): {outcome}"), file=sys.stderr, flush=True)
+        if plan.is_borrowed and end.results is not None and end.results.broken_containers:
+            print(escape_line(f"no further run is made: {describe_broken_containers(end.results)}"), file=sys.stderr, flush=True)
+            break
     verdict = decide_fixed(symptom, read_series(folder, lambda line: print(escape_line(line), file=sys.stderr)), series)
     verdict.undecided = describe_undecided(undecided, series.rate.tried + series.other + series.unknown)
     print(msgspec.json.encode(verdict).decode() if options["json"] else escape_lines(_format(verdict, folder, plan)), flush=True)

@@ -38,6 +38,7 @@ from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
+from splitbrain.harness.run.preparation.fault_consent import read_allowed_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import list_other_options
 from splitbrain.harness.run.preparation.selection import UnknownSystemError
@@ -157,8 +158,7 @@ def prepare_run(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     """Return the decision, and whether the commands in its schedule may run. A copy lasts as long as `resources`."""
     request, commands_allowed = _make_request(options, explicit)
     refuse_override(request.plan)
-    decision = decide(request, resources.enter_context(open_system(request)))
-    obtain_consent(decision)
+    decision = obtain_consent(decide(request, resources.enter_context(open_system(request))))
     if is_system_file(request.plan.target):
         print_expectations(request.plan)
     return decision, commands_allowed
@@ -168,14 +168,16 @@ def _make_request(options: Mapping[str, Any], explicit: set[str]) -> tuple[Reque
     """Return the request, and whether the commands in its schedule may run."""
     options, explicit = _expand_stored_run(options, explicit)
     target = str(options["target"])
+    plan = plan_from_options(options, explicit)
     request = Request(
-        plan_from_options(options, explicit),
+        plan,
         frozenset(explicit),
         is_stored=is_plan_file(target),
         confirmed=bool(options.get("yes")),
         other_options=tuple(list_other_options(options, explicit)),
         jobs=options.get("jobs"),
         accepts_real_effects=bool(options.get("yes_outside")),
+        allow_faults=read_allowed_faults(options.get("allow_faults") or (), plan),
     )
     return request, bool(options["allow_commands"]) or not _is_replay(request.plan, target)
 

@@ -39,6 +39,7 @@ OPTIONS = {
     "exhaustive",
     "yes",
     "yes_outside",
+    "allow_faults",
     "time_limit",
     "store",
     "offline",
@@ -48,7 +49,7 @@ OPTIONS = {
     "junit",
     "no_html",
 }
-REPEAT_OPTIONS = {"target", "repeat", "yes", "yes_outside", "store", "quiet", "json", "no_html"}
+REPEAT_OPTIONS = {"target", "repeat", "yes", "yes_outside", "allow_faults", "store", "quiet", "json", "no_html"}
 
 
 def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
@@ -89,7 +90,9 @@ def _confirm(suite: Suite, plan: Plan, options: Mapping[str, Any], trial: str) -
     from splitbrain.harness.apps.scenarios.runs import confirm_running_application
 
     hint = partial(suggest_copy, plan, ["--trial", trial] if trial else [])
-    confirm_running_application(suite, plan, hint, accepts_real_effects=options["yes_outside"], is_confirmed=options["yes"])
+    confirm_running_application(
+        suite, plan, hint, accepts_real_effects=options["yes_outside"], allow_faults=options["allow_faults"], is_confirmed=options["yes"]
+    )
 
 
 def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, float | None]:

@@ -11,7 +11,7 @@ import fcntl
 import re
 import sys
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -51,6 +51,7 @@ from splitbrain.harness.run.preflight.fault_notices import announce_series, conf
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import open_system
+from splitbrain.harness.run.preparation.fault_consent import read_allowed_faults
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.run.preparation.request import Request
@@ -84,6 +85,7 @@ class SearchOptions(NamedTuple):
     explicit: Collection[str] = ()
     yes: bool = False
     scheduler: str = ""
+    allow_faults: Sequence[str] = ()
 
 
 def search_command(plan_options: Mapping[str, Any], options: SearchOptions) -> int:
@@ -132,7 +134,10 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
     # The options -w and --consistency are meant for one workload.
     takes_turns = not (is_from_plan or plan.workload or plan.workload_options or plan.consistency)
     jobs, confirmed, capacity = options.jobs or 1, False, None
-    request = Request(plan, frozenset(options.explicit), is_stored=is_from_plan, is_series=True, confirmed=options.yes)
+    allowed = read_allowed_faults(options.allow_faults, plan)
+    request = Request(
+        plan, frozenset(options.explicit), is_stored=is_from_plan, is_series=True, confirmed=options.yes, allow_faults=allowed
+    )
     if plan.compose_files:
         plan, jobs, confirmed, capacity = open_copy_series(request, options.jobs, options.scheduler)
     elif plan.attach:

@@ -37,6 +37,7 @@ from splitbrain.harness.experiments.shrink_run import Reproduction, RunShrinker,
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.preflight.url_runs import admit_series
+from splitbrain.harness.run.preparation.fault_consent import read_allowed_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.named_faults import list_named_faults
@@ -61,6 +62,7 @@ class ShrinkOptions(NamedTuple):
     yes: bool = False
     scheduler: str = ""
     set_up: str = ""
+    allow_faults: Sequence[str] = ()
 
 
 def shrink_command(run: str, options: ShrinkOptions) -> int:
@@ -173,7 +175,8 @@ def _report_not_reproduced(shrinker: RunShrinker, baseline: Reproduction, folder
 
 
 def _make_request(plan: Plan, options: ShrinkOptions) -> Request:
-    return Request(plan, is_stored=True, is_series=True, confirmed=options.yes)
+    allowed = read_allowed_faults(options.allow_faults, plan)
+    return Request(plan, is_stored=True, is_series=True, confirmed=options.yes, allow_faults=allowed)
 
 
 def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> tuple[ShrinkCase, AttachedSeries]:
@@ -182,7 +185,8 @@ def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> t
     recorded = folder / "schedule.toml"
     named = list_named_faults(load_toml(recorded), recorded) if case.lines else set()
     without_faults = replace(case.plan, nemesis=[], chosen_faults=[])  # the recorded lines replace them
-    plan, attached = open_attached_series(_make_request(without_faults, options), options.jobs, options.scheduler, named)
+    repeated = [line["fault"] for line in case.lines]
+    plan, attached = open_attached_series(_make_request(without_faults, options), options.jobs, options.scheduler, named, repeated)
     # Asking for a fault once is no consent to dozens of them, and the data may be newer than the run.
     harmful = attached.judge(plan, attached.state).dangerous
     print_notices(f"warning: {text}" for text in format_warnings(harmful))
@@ -195,9 +199,10 @@ def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> t
 
 def _drop_withheld_lines(case: ShrinkCase, attached: AttachedSeries) -> ShrinkCase:
     """Return the case without the faults that the gate withholds, and name those."""
-    withheld = attached.judge(case.plan, attached.state).withheld
-    if dropped := {line["fault"]: withheld[line["fault"]] for line in case.lines if line["fault"] in withheld}:
-        print(escape_line(f"left out to protect existing data: {format_exclusions(dropped.items())}"), flush=True)
+    clearance = attached.judge(case.plan, attached.state)
+    withheld = clearance.withheld
+    if dropped := {line["fault"]: clearance.explain_refusal(line["fault"]) for line in case.lines if line["fault"] in withheld}:
+        print(escape_line(f"left out: {format_exclusions(dropped.items())}"), flush=True)
     return case.with_changes([line for line in case.lines if line["fault"] not in withheld])
 
 

@@ -30,7 +30,7 @@ from splitbrain.harness.core.decisions.aliases import Aliases, list_node_aliases
 from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.events.cluster import AddressChanged, KubernetesReacted, LeftBehind, LeftBroken
+from splitbrain.harness.core.events.cluster import AddressChanged, KubernetesReacted, LeftBehind, LeftBroken, RestartedUnasked
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, JobFinished, StartFailed, UnexpectedExit
 from splitbrain.harness.core.events.faults import AgentLost, FaultInterrupted
 from splitbrain.harness.core.events.run import Warned
@@ -92,11 +92,12 @@ class FaultResult(msgspec.Struct):
     moved: list[str] = []  # containers with a new address after their restart
     left_behind: list[str] = []  # one sentence for each change that remains after the heal
     still_down: list[str] = []  # nodes that did not recover after their restart
+    restarted: list[str] = []  # containers that restarted although the fault had not stopped them
 
     @property
     def exit_code(self) -> int:
-        """The command's exit code: 0 if the fault took effect and was healed, and all nodes recovered."""
-        return EXIT_VALID if self.in_place and self.healed and not self.still_down else EXIT_UNKNOWN
+        """The command's exit code: 0 if the fault took effect and was healed, all nodes recovered, and nothing restarted unasked."""
+        return EXIT_VALID if self.in_place and self.healed and not self.still_down and not self.restarted else EXIT_UNKNOWN
 
 
 class ManualFault:
@@ -158,6 +159,10 @@ class ManualFault:
                 self.view.say(event.says)
             case KubernetesReacted() if event.reason != "Unhealthy":
                 self.view.say(event.says)
+            case RestartedUnasked():
+                self.view.say(f"warning: {event.container} {event.problem}, so the fault ends now; check your data")
+                self.result.restarted.append(event.container)
+                self.stop.set()
             case Warned() | LeftBroken():
                 self.view.say(f"warning: {event.says}")
             case LeftBehind() if event.what != "address":  # addresses are in `moved`

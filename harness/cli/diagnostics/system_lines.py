@@ -8,6 +8,7 @@ from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.nemesis.fault import load_fault_class
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
+from splitbrain.harness.core.settings.defaults import ALLOW_FAULTS
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.preparation.consent import describe_omitted
 from splitbrain.harness.run.preparation.preview import describe_preview
@@ -38,7 +39,8 @@ def format_system_lines(request: Request, system: SystemReport, project: Project
         yield from map(escape_line, system.describe_writes(lists_statements=False))
     yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
     yield from _format_withheld_faults(plan, system, details)
-    yield from map(escape_line, system.evidence)
+    if plan.is_borrowed and system.decision is not None and system.decision.needs_consent:
+        yield f"a run asks before it injects a fault; in a script, allow them: {ALLOW_FAULTS} {','.join(system.decision.needs_consent)}"
     yield from _format_commands(system, request.implies_assessment)
 
 

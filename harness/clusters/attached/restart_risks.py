@@ -1,8 +1,7 @@
 """Works out from a container's settings what a restart would break or change.
 
 Many projects are only ever started once. A kill can delete a container, leave it unable to start, or move its host ports, and users must
-know that before the fault. Only `docker inspect` is used, so finding no risk proves nothing. A restart that the user has not named
-also needs a trial on a copy (run/preparation/evidence.py).
+know that before the fault. Only `docker inspect` is used, so finding no risk proves nothing.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import cast
 
+from splitbrain.harness.clusters.docker.attached.restart_watch import RestartWatch
 from splitbrain.harness.clusters.docker.attached.roster import ChangingCluster, Roster
 from splitbrain.harness.clusters.docker.cleanup.lasting_changes import Baseline
 from splitbrain.harness.clusters.docker.cleanup.project_health import ProjectHealth
@@ -50,6 +51,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _baseline: Baseline | None = None  # only of borrowed containers
     _roster: Roster | None = None  # only of attached containers
     _health: ProjectHealth | None = None  # likewise
+    _restart_watch: RestartWatch | None = None  # only of borrowed containers
     _copy_editor: CopyEditor | None = None
     _copy_recreator: CopyRecreator | None = None
     _copy_mover: CopyMover | None = None
@@ -138,8 +140,16 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
             self.spec.emit(RestartPolicies(await self.restarter.describe_host()))
 
     async def _record_health(self) -> None:
-        if self.spec.attach:
-            self._health = await asyncio.to_thread(ProjectHealth, self._connected_engine, [node.label for node in self.nodes])
+        if not self.spec.attach:
+            return
+        engine = self._connected_engine
+        self._health = await asyncio.to_thread(ProjectHealth, engine, [node.label for node in self.nodes])
+        if self.spec.attach.is_borrowed:
+            self._restart_watch = RestartWatch(engine, self.run_id, self._health.before, self._is_in_command, self._emit_threadsafe)
+            await asyncio.to_thread(self._restart_watch.start)
+
+    def _is_in_command(self) -> bool:
+        return self._roster is not None and self._roster.is_in_command
 
     async def _report_broken_containers(self) -> None:
         """Emit an event for each container that was running or healthy before the run, and is not now."""
@@ -149,6 +159,8 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         skipped = {node.label for node in (*ended, *self.former_nodes)}
         try:
             broken = await asyncio.to_thread(self._health.find_broken, skipped, lambda: self.is_hurried)
+            if self._restart_watch is not None:
+                await asyncio.to_thread(self._restart_watch.finish)
         except SplitbrainError as error:  # the clean-up must go on
             self.spec.emit(Untested(says=f"the containers' health after the run is unknown: {error.seen}"))
             return
@@ -174,7 +186,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     def _on_signal(self, node: str) -> None:
         """Take note of a signal from outside. During a command of the schedule, it is part of that fault. Called in the events thread."""
         self._other_runs.on_signal(node)
-        if (claims := self._containers.claims) is not None and self._roster is not None and self._roster.is_in_command:
+        if (claims := self._containers.claims) is not None and self._is_in_command():
             with contextlib.suppress(SplitbrainError):
                 claims.claim_exit(self._node(node).label)
 

@@ -27,14 +27,16 @@ class Hazards(msgspec.Struct, frozen=True):
     by_fault        name of a fault -> the same, from a survey's `losing`
     suggested       the faults that this survey suggests; they are not dangerous merely because they resemble one in `by_fault`
     no_restart      why a container would not come back, or only without its data
-    unproven        consequence -> why the project may not return from it. Such a fault must be named, but gets no warning
+    needs_consent   a fault with one of these consequences must be named, or be among the `allowed`, even if it endangers no data
+    allowed         the faults that the user lets Splitbrain choose, as long as they endanger no data
     """
 
     by_consequence: dict[str, str] = {}
     by_fault: dict[str, str] = {}
     suggested: tuple[str, ...] = ()
     no_restart: str = ""
-    unproven: dict[str, str] = {}
+    needs_consent: tuple[str, ...] = ()
+    allowed: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
         return bool(self.by_consequence or self.by_fault or self.no_restart)
@@ -46,21 +48,24 @@ class Hazards(msgspec.Struct, frozen=True):
         by_consequence = dict(self.by_consequence)
         for container in containers:
             harm = self.by_consequence.get(Consequence.ENDS_PROCESS) or self.by_fault.get("kill") or container.no_restart
-            if why := explain_restart_by_watcher(container, harm):
+            if why := _explain_restart_by_watcher(container, harm):
                 by_consequence.setdefault(Consequence.ISOLATES_NODE, why)
         return msgspec.structs.replace(self, by_consequence=by_consequence, no_restart=no_restart)
 
     def add_entry_point(self) -> Hazards:
         """Return a copy for a run with --via. Its clients are cut off at the proxies, which also serve others and may start a failover."""
+        by_consequence = dict(self.by_consequence)
+        if (why := by_consequence.get(Consequence.ISOLATES_NODE)) is not None:
+            by_consequence.setdefault(Consequence.CUTS_CLIENTS, why)
+        return msgspec.structs.replace(self, by_consequence=by_consequence, needs_consent=(*self.needs_consent, Consequence.CUTS_CLIENTS))
 
-        def extend(reasons: dict[str, str]) -> dict[str, str]:
-            why = reasons.get(Consequence.ISOLATES_NODE)
-            return reasons if why is None else {Consequence.CUTS_CLIENTS: why, **reasons}
+    def require_consent(self, allowed: Iterable[str]) -> Hazards:
+        """Return a copy for a running system, whose servers get no fault unasked. Cutting off the run's own clients reaches none."""
+        reaching = tuple(each for each in Consequence if each != Consequence.CUTS_CLIENTS)
+        return msgspec.structs.replace(self, needs_consent=reaching, allowed=tuple(allowed))
 
-        return msgspec.structs.replace(self, by_consequence=extend(self.by_consequence), unproven=extend(self.unproven))
 
-
-def explain_restart_by_watcher(container: Container, harm: str) -> str:
+def _explain_restart_by_watcher(container: Container, harm: str) -> str:
     """Return how a pause or a partition could lead to the harm of a restart, or "". A watcher on the host cannot be seen."""
     if not harm or not (container.health_watcher or container.health):
         return ""

@@ -229,6 +229,18 @@ class LeftBroken(Event, frozen=True, tag="left-broken"):
     is_borrowed: bool | None = None
 
 
+class RestartedUnasked(Event, frozen=True, tag="restarted-unasked"):
+    """A container of a running system has started again, although no fault had stopped it. `code` is that of its exit, if known."""
+
+    container: str
+    code: int | None = None
+
+    @property
+    def problem(self) -> str:
+        """What has happened, as a clause after the container's name."""
+        return "restarted unasked" if self.code is None else f"exited with code {self.code} and restarted unasked"
+
+
 class NotRemoved(Event, frozen=True, tag="not-removed"):
     """The cluster, or the run's helpers, could not be removed."""
 

@@ -3,7 +3,7 @@
     the cluster does not support the fault                  it is left out
     it could destroy existing data, and Splitbrain chose it  it is withheld
     it could destroy existing data, and the user named it    it is injected, after a warning
-    nothing shows that the project returns from it           it is withheld, unless the user named it
+    it reaches a server of a running system                  it is withheld, unless the user has named or allowed it
     otherwise                                                it is injected
 
 For example, a Redis has keys and no append-only file, so its survey says that the end of a process endangers them. `rolling` declares that
@@ -19,7 +19,10 @@ from splitbrain.harness.core.decisions.hazards import Hazards
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.nemesis.fault import Fault, load_fault_class
 from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.settings.defaults import ALLOW_FAULTS
 from splitbrain.harness.core.settings.registry import list_registered
+
+NOT_ALLOWED = f"on a running system it needs your consent: {ALLOW_FAULTS} NAME"
 
 
 class Clearance(NamedTuple):
@@ -27,12 +30,12 @@ class Clearance(NamedTuple):
 
     permitted    name -> a fault that may be injected
     unsupported  name -> why it cannot be injected here
-    withheld     name -> what it could destroy
+    withheld     name -> what it could destroy, or NOT_ALLOWED
     dangerous    the same, for those that are permitted only because the user has named them
     named        the faults that the user has asked for by name
     lacking      an effect that only some parameters need -> why the cluster does not have it
     harmful      the same -> what it could destroy
-    unproven     those that are permitted only because the user has named them, although they are not known to be dangerous
+    only_named   those that are permitted only because the user has named them, although they endanger no data
     """
 
     permitted: Mapping[str, Fault]
@@ -42,14 +45,15 @@ class Clearance(NamedTuple):
     named: frozenset[str]
     lacking: Mapping[str, str]
     harmful: Mapping[str, str]
-    unproven: frozenset[str] = frozenset()
+    only_named: frozenset[str] = frozenset()
 
     def explain_refusal(self, name: str, params: Mapping[str, Any] | None = None) -> str:
         """Return why a fault must not be injected, at all or with these parameters; "" if it may."""
         if name in self.permitted:
             return self._explain_refused_needs(name, params) if params else ""
         if name in self.withheld:
-            return f"left out to protect existing data: {self.withheld[name]}"
+            why = self.withheld[name]
+            return why if why == NOT_ALLOWED else f"left out to protect existing data: {why}"
         return self.unsupported.get(name, "it is not one of this run's faults")
 
     def _explain_refused_needs(self, name: str, params: Mapping[str, Any]) -> str:
@@ -70,21 +74,22 @@ def judge_faults(
     lacking: Mapping[str, str] = {},
 ) -> Clearance:
     """Decide which of these faults may be injected. The last three arguments are as in `Clearance`."""
-    permitted, withheld, dangerous, unproven = {}, {}, {}, set()
+    permitted, withheld, dangerous, harmful, only_named = {}, {}, {}, {}, set()
     for name, fault in faults.items():
         if name in unsupported:
             continue
-        harm, doubt = _explain_harm(fault, hazards, faults), _explain_doubt(fault, hazards)
-        if (harm or doubt) and name not in named:
-            withheld[name] = harm or doubt
-            continue
-        permitted[name] = fault
-        if harm:
-            dangerous[name] = harm
-        elif doubt:
-            unproven.add(name)
-    harmful = {faults[name].effect: harm for name, harm in withheld.items()}
-    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named), lacking, harmful, frozenset(unproven))
+        harm, is_unallowed = _explain_harm(fault, hazards, faults), _lacks_consent(fault, hazards)
+        if name in named or not (harm or is_unallowed):
+            permitted[name] = fault
+            if harm:
+                dangerous[name] = harm
+            elif is_unallowed:
+                only_named.add(name)
+        elif harm:
+            withheld[name] = harmful[fault.effect] = harm
+        else:
+            withheld[name] = NOT_ALLOWED
+    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named), lacking, harmful, frozenset(only_named))
 
 
 def load_faults(own: Iterable[str] = ()) -> dict[str, Fault]:
@@ -122,11 +127,11 @@ def _explain_harm(fault: Fault, hazards: Hazards, faults: Mapping[str, Fault]) -
     return ""
 
 
-def _explain_doubt(fault: Fault, hazards: Hazards) -> str:
-    """Return why the project may not return from a fault, or ""."""
-    if not hazards.unproven:
-        return ""
-    return next((hazards.unproven[each] for each in _read_consequences(fault) if each in hazards.unproven), "")
+def _lacks_consent(fault: Fault, hazards: Hazards) -> bool:
+    """Return whether a fault would reach a running system, and the user has not allowed that."""
+    if not hazards.needs_consent or fault.name in hazards.allowed:
+        return False
+    return any(each in hazards.needs_consent for each in _read_consequences(fault))
 
 
 def _read_consequences(fault: Fault) -> list[Consequence]:

@@ -13,6 +13,7 @@ OP_TIMEOUT = 2.0
 HEALTHY = 5.0
 TIME_LIMIT = 30.0
 ROUND_LIMIT = 300.0
+ALLOW_FAULTS = "--allow-faults"  # the option by which a script lets Splitbrain choose these faults for a running system
 NO_FAULTS = "none"  # as the value of --nemesis
 NO_VIA = "none"  # as the value of --via
 NEMESIS_NAMES = ("default", "all")  # the values of --nemesis that mean the default faults

@@ -36,7 +36,7 @@ def play_episodes(request: Request, services: Sequence[Service], player: Player,
     for service in services:
         if service.cache:
             continue
-        if _would_test_only_product(request, service, logbook.list_judged_parts()):
+        if not has_episodes(request, service, any(row.service == service.name for row in logbook.list_judged_parts())):
             logbook.update(Part(service.name, EPISODES, SAYS, not_played=ONLY_THE_PRODUCT))
         else:
             due.append(service.name)
@@ -63,15 +63,15 @@ def would_be_found_again(rows: Iterable[AssessedRow]) -> bool:
     return False
 
 
-def _would_test_only_product(request: Request, service: Service, rows: Sequence[AssessedRow]) -> bool:
-    """Return whether this is a lone server of a built-in system, whose rows have tested its settings."""
-    if insists_on_episodes(request):
+def has_episodes(request: Request, service: Service, has_rows: bool) -> bool:
+    """Return whether the episodes follow a service's rows. On a lone server of a built-in system, they would test only the product."""
+    if not wants_episodes(request) or service.cache:
         return False
-    if not any(row.service == service.name for row in rows):  # the gate has withheld all rows, so nothing else tests it
-        return False
+    if insists_on_episodes(request) or not has_rows:  # if the gate has withheld all rows, nothing else tests it
+        return True
     setup = set_up(service.decide().make_plan())
     layout = setup.describe_layout()
-    return layout.data_nodes == 1 and not layout.has_front and is_built_in(setup.target)
+    return layout.data_nodes != 1 or layout.has_front or not is_built_in(setup.target)
 
 
 def _play_share(name: str, share_s: int, player: Player, logbook: Logbook) -> float:

@@ -75,6 +75,8 @@ def set_up_row(decision: Decision, failure: Failure, former_primary: str = "") -
     # The limits depend on the failure's steps, and those on the system's layout, which only a set-up can tell.
     draft = set_up(replace(plan, round_limit=defaults.ROUND_LIMIT))
     design = draft.design_failure()
+    if failure.name in request.named_rows:  # that allows its faults only in this row
+        plan = replace(plan, admission=replace(plan.admission, allow_faults=(*plan.admission.allow_faults, *design.faults)))
     if request.leaves_open("healthy") and not has_database(plan):  # an application's first writes are read back in that time
         plan = replace(plan, healthy=HEALTHY_BEFORE_POWER_CUT_S if "power" in design.faults else HEALTHY_S)
     recovery_s = len(design.lines) * RECOVERY_T * draft.failover_s

@@ -221,6 +221,8 @@ class Player:
 def _find_damage(results: Results, setup: Setup) -> Unfit | None:
     """Return why a run's results rule out another failure on the same system, or None."""
     occasion = setup.plan.failure or "the episodes"
+    if setup.plan.is_borrowed and results.broken_containers:
+        return Unfit(" and ".join(f"{name} {problem}" for name, problem in results.broken_containers.items()))
     if results.counts.get("not-recovered") or results.broken_containers:
         return Unfit(f"not all containers recovered after {occasion}")
     if setup.plan.via and setup.plan.compose_files and any(reason.code == "recovery-undecided" for reason in results.list_reasons()):

@@ -27,6 +27,7 @@ from splitbrain.harness.experiments.assessment.change import (
 from splitbrain.harness.experiments.assessment.countdown import Countdown, guess_row_s
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.error_watch import watch_errors
+from splitbrain.harness.experiments.assessment.fault_choice import choose_for_assessment
 from splitbrain.harness.experiments.assessment.fix_file import write_fix_file
 from splitbrain.harness.experiments.assessment.logbook import Logbook, describe_obstacle
 from splitbrain.harness.experiments.assessment.order import choose_next_row
@@ -80,8 +81,9 @@ class Assessment:
                 self._list_untestable_rows(record, service, error)
                 continue
             record.services.append(service.describe())
+            decision = obtain_consent(decision, choose_for_assessment(self._request, service, decision))
+            service.request = decision.request
             record.parts += [list_row(self._request, service.name, failure, decision) for failure in list_failures(self._stage.located)]
-            obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:
             raise errors[0]

@@ -101,7 +101,8 @@ def _ask_for_episodes(request: Request, facts: Facts) -> tuple[Request, Facts]:
         excluded = [name for name in plan.excluded_faults if name not in list_failure_names()]
         return replace(plan, nemesis=["default"], excluded_faults=excluded, failure="")
 
-    return replace(request, plan=reduce(request.plan), is_assessment=True), replace(facts, located=reduce(facts.located))
+    reduced = replace(request, plan=reduce(request.plan), is_assessment=True, named_rows=frozenset(request.plan.selected_failures))
+    return reduced, replace(facts, located=reduce(facts.located))
 
 
 def _covers_each_system(request: Request, facts: Facts) -> bool:

@@ -10,7 +10,6 @@ from splitbrain.harness.core.failures import catalog, list_failure_names
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.settings import defaults
-from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 
@@ -70,15 +69,8 @@ def refuse_override(plan: Plan) -> None:
 
 
 def may_assess(request: Request) -> bool:
-    """Return whether the user has asked for an assessment, or has left all about the faults on some containers open."""
+    """Return whether the run is an assessment: the user has asked for one, or has left all about the faults on some containers open."""
     return defaults.ASSESS in request.plan.nemesis or request.implies_assessment
-
-
-def wants_assessment(request: Request, facts: Facts) -> bool:
-    """Return whether the run is an assessment."""
-    if defaults.ASSESS in request.plan.nemesis:
-        return True
-    return may_assess(request) and implies_default_faults(request.plan.target, facts)
 
 
 def wants_episodes(request: Request) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.core.decisions.load_way import has_looping_proxy
+from splitbrain.harness.core.events.cluster import RestartedUnasked
 from splitbrain.harness.core.events.projects import ChangePending
 from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
@@ -135,6 +136,8 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
     node_changes = NodeChanges(running, events, final, None if plan.via or application else clients)
     events.listeners.insert(0, node_changes.follower.on_event)  # first, so that the live view knows the name of a new node
     events.listeners.extend([load_stop.on_event, system.rejoins.on_event, system.health.on_event])
+    for restart in events.log.select(RestartedUnasked):  # during the set-up
+        load_stop.on_event(restart)
     _set_up_after_recreation(inputs, loaded, clients)
     pool = WritePool(sparse_prefix, setup.load_target.passive_reads)
     return LoadParts(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import RestartedUnasked
 from splitbrain.harness.core.events.faults import TracerLost
 from splitbrain.harness.core.events.load import StrayLoad
 from splitbrain.harness.core.events.run import Capped
@@ -54,8 +55,11 @@ class LoadStop:
         self.event = asyncio.Event()
 
     def on_event(self, event: Event) -> None:
-        """End the load if the nodes are gone with their tracer."""
+        """End the load if the nodes are gone with their tracer, or if further faults could harm a running system."""
         if isinstance(event, TracerLost):
+            self.event.set()
+        elif isinstance(event, RestartedUnasked):
+            self._say(f"ending the faults: {event.container} {event.problem}")
             self.event.set()
 
     def end_faults(self, problem: str) -> None:

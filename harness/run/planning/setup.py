@@ -139,7 +139,7 @@ class Setup(NamedTuple):
         hazards = self.plan.admission.hazards
         if hazards is None:
             hazards = assume_worst("the system was not inspected")
-        return add_route_hazards(self.plan, hazards)
+        return add_plan_hazards(self.plan, hazards)
 
     def has_elections(self, members: int) -> bool:
         """Return whether a failover is possible among this many nodes that hold data."""
@@ -257,8 +257,9 @@ class Setup(NamedTuple):
         return workload
 
 
-def add_route_hazards(plan: Plan, hazards: Hazards) -> Hazards:
-    """Return a system's hazards with those of the proxy or application through which the plan's load goes."""
+def add_plan_hazards(plan: Plan, hazards: Hazards) -> Hazards:
+    """Return a running system's hazards with the plan's consent, and with those of the proxy or application that its load passes."""
+    hazards = hazards.require_consent(plan.admission.allow_faults)
     return hazards.add_entry_point() if plan.via or has_database(plan) else hazards
 
 

@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.database import may_load_application
 from splitbrain.harness.run.preparation.decision import Decision
+from splitbrain.harness.run.preparation.fault_consent import FaultChoice, allow_faults, ask_about_faults, choose_for_plan, settle_questions
 from splitbrain.harness.run.preparation.real_effects import NOTHING_SENT, OPTION, ask_about_real_effects, find_original
 from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_run_command
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
@@ -36,8 +37,11 @@ from splitbrain.harness.store.plan import Plan
 SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/applications.md"
 
 
-def obtain_consent(decision: Decision) -> None:
-    """Print the decision's notices. Raise UsageError unless the user agrees to the run."""
+def obtain_consent(decision: Decision, choice: FaultChoice | None = None) -> Decision:
+    """Print the decision's notices, and return it with the faults that the user allows. Raise UsageError unless the user agrees to the run.
+
+    `choice` has the command's faults, if they are not those of one run of the decided plan.
+    """
     system = decision.system
     if system is not None:
         if not decision.request.plan.target:
@@ -49,10 +53,16 @@ def obtain_consent(decision: Decision) -> None:
     print_notices(describe_derived_settings(decision))
     _confirm_application_load(decision)
     plan, confirmed = decision.request.plan, decision.request.confirmed
+    choice = choose_for_plan(decision.make_plan()) if choice is None else choice
+    questions = settle_questions(plan, choice)
     if system is not None and system.answered:
-        confirm_use(plan, confirmed, system.to_survey(), system.writes)
+        confirm_use(plan, confirmed, system.to_survey(), system.writes, asks_about_faults=bool(questions))
     else:  # the run's process looks for risks
-        confirm_use(plan, confirmed)
+        confirm_use(plan, confirmed, asks_about_faults=bool(questions))
+    if not questions:
+        return decision
+    ask_about_faults(name_attached(plan), choice, system.on_restart if system is not None else ())
+    return allow_faults(decision, questions)
 
 
 def _confirm_application_load(decision: Decision) -> None:
@@ -143,12 +153,15 @@ def admit_attached_table(plan: Plan, system: SystemReport, confirmed: bool) -> N
     confirm_use(plan, confirmed, survey._replace(warnings=()), system.writes)
 
 
-def confirm_use(plan: Plan, confirmed: bool, survey: Survey | None = None, writes: Sequence[str] = ()) -> None:
+def confirm_use(
+    plan: Plan, confirmed: bool, survey: Survey | None = None, writes: Sequence[str] = (), *, asks_about_faults: bool = False
+) -> None:
     """Say if the plan attaches to a running system, and what its writes reach. Raise UsageError unless the user agrees.
 
-    A user at a terminal is asked before any run on a running system. A risk needs consent in a script too.
+    A user at a terminal is asked before any run on a running system, unless the caller then `asks_about_faults`.
+    A risk needs consent in a script too.
     """
-    survey, attached = survey or Survey(), _name_attached(plan)
+    survey, attached = survey or Survey(), name_attached(plan)
     if attached:
         print_notices([f"attached to {attached}, not to a copy: the writes and faults of this run are real"])
     if confirmed or not (survey.risk or (attached and can_ask())):
@@ -158,12 +171,12 @@ def confirm_use(plan: Plan, confirmed: bool, survey: Survey | None = None, write
         print_notices(["this run writes:", *(f"  {line}" for line in lines)])
     if survey.risk and not is_agreed("Accept this risk?"):
         raise UsageError(f"{survey.risk}, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
-    if not survey.risk and not is_agreed(f"Test {attached}?"):
+    if not survey.risk and not asks_about_faults and not is_agreed(f"Test {attached}?"):
         hint = CONSENT_HINT if plan.namespace else f"to test a disposable copy, give the Compose file: --compose FILE; {CONSENT_HINT}"
         raise UsageError(f"testing {attached} was not confirmed", NOTHING_WRITTEN, hint)
 
 
-def _name_attached(plan: Plan) -> str:
+def name_attached(plan: Plan) -> str:
     """Return the user's own containers or pods that the plan selects, or "". A run by URL asks for itself."""
     if not plan.is_borrowed or plan.urls:
         return ""

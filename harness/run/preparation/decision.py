@@ -16,6 +16,7 @@ from splitbrain.harness.clusters.survey.admission import check_connections, fit_
 from splitbrain.harness.core.decisions.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTIONS, get_database_choice
 from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
 from splitbrain.harness.core.decisions.node_roles import Topology
+from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import AccessError, SetupError
 from splitbrain.harness.core.protocols.copies import Copy
@@ -23,7 +24,7 @@ from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedS
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.settings.options import leave_open
 from splitbrain.harness.run.preparation.addressing import survey_addressing
-from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
+from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.fronts import locate_proxies
 from splitbrain.harness.run.preparation.hosts import survey_hosts
 from splitbrain.harness.run.preparation.odd_members import survey_odd_members
@@ -72,7 +73,7 @@ def decide(request: Request, facts: Facts) -> Decision:
     given = facts.located
     if system is not None and not given.target:
         given = suggest_plan(given, system)
-    nemesis = _choose_nemesis(request, facts, given)
+    nemesis = _choose_nemesis(request, given)
     plan = msgspec.structs.replace(
         given,
         nemesis=nemesis,
@@ -103,12 +104,13 @@ def _find_risk(facts: Facts, system: SystemReport | None) -> str:
     return system.risk
 
 
-def _choose_nemesis(request: Request, facts: Facts, given: Plan) -> list[str]:
+def _choose_nemesis(request: Request, given: Plan) -> list[str]:
     if "nemesis" in request.explicit and not request.plan.nemesis:  # --nemesis none
         return []
     if given.nemesis or given.schedule or not request.leaves_open("nemesis"):
         return given.nemesis
-    return ["default"] if implies_default_faults(given.target, facts) else []
+    # A run on the user's containers must not pass untested. On nodes that it starts, a named target is first tried without faults.
+    return ["default"] if request.has_containers or not given.target or has_toml_suffix(given.target) else []
 
 
 def _choose_target_options(request: Request, facts: Facts, target: str, system: SystemReport | None) -> dict[str, Any]:
@@ -190,6 +192,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
     admission = msgspec.structs.replace(
         plan.admission,
         confirmed=request.confirmed,
+        allow_faults=tuple(sorted(request.allow_faults)),
         has_restart_policy=_has_restart_policy(facts, system),
         hazards=_assess_hazards(facts, system),
     )
@@ -242,13 +245,6 @@ def _choose_topology(request: Request, facts: Facts, system: SystemReport) -> To
 
 
 def _assess_hazards(facts: Facts, system: SystemReport | None) -> Hazards:
-    hazards = _assess_data(facts, system)
-    if not facts.located.is_borrowed:
-        return hazards
-    return msgspec.structs.replace(hazards, unproven=facts.evidence.list_doubts(system.settings if system is not None else {}))
-
-
-def _assess_data(facts: Facts, system: SystemReport | None) -> Hazards:
     if system is None:
         return assess_survey(load_target_class(facts.located.target), None).add_containers(facts.project.unknown)
     if facts.database is not None:

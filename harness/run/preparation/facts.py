@@ -10,8 +10,6 @@ from functools import partial
 import msgspec
 
 from splitbrain.harness.clusters.survey.entry_points import parse_via
-from splitbrain.harness.core.decisions.restart_evidence import RestartEvidence
-from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.events.subject import UntestedService
@@ -25,7 +23,6 @@ from splitbrain.harness.run.preparation.absent_members import list_absent_member
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
 from splitbrain.harness.run.preparation.early_mistakes import refuse_early_mistakes
-from splitbrain.harness.run.preparation.evidence import Trial, announce_evidence, chooses_faults, gather_evidence
 from splitbrain.harness.run.preparation.fronts import identify_system, try_fronts
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
 from splitbrain.harness.run.preparation.request import Request
@@ -49,7 +46,6 @@ class Facts(msgspec.Struct, frozen=True):
     database   the system behind the target, if that is an application
     measured   target -> the failover time that `prepare --measure` has saved
     is_final   the run's own process has made the survey, so there will be no other
-    evidence   whether a borrowed project returns whole from a fault
     absent_members  those that its systems lack, and that the user has not left out
     fronts     on the copy of an assessment: what a trial has shown about the proxies of each system
     """
@@ -59,7 +55,6 @@ class Facts(msgspec.Struct, frozen=True):
     database: Database | None = None
     measured: Mapping[str, float] = {}
     is_final: bool = False
-    evidence: RestartEvidence = RestartEvidence()
     absent_members: list[UntestedService] = []
     fronts: Fronts = {}
 
@@ -92,17 +87,9 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
         database = _find_database(request, plan, project)
         absent = list_absent_members(plan, project, project.systems if database is None else [*project.systems, database.system])
         facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project), absent_members=absent)
-        if inspect is None and request.has_containers and plan.is_borrowed:
-            facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts))
         if inspect is None and database is None:
             facts = msgspec.structs.replace(facts, fronts=_find_fronts(request, facts))
         yield facts
-
-
-def implies_default_faults(target: str, facts: Facts) -> bool:
-    """A system file, an application and a client program on a copy get them, as a detected system does. Other named targets get none."""
-    is_program_on_copy = target == "program" and bool(facts.located.compose_files)
-    return not target or has_toml_suffix(target) or facts.database is not None or is_program_on_copy
 
 
 def _expect_absences(request: Request, plan: Plan) -> Plan:
@@ -118,19 +105,6 @@ def _find_fronts(request: Request, facts: Facts) -> Fronts:
     plan = facts.located
     is_docker_copy = plan.copy is not None and not plan.copy.host
     return try_fronts(_plan_survey(request, plan), facts.project) if is_docker_copy and request.may_play_rows else {}
-
-
-def _gather_evidence(request: Request, facts: Facts) -> RestartEvidence:
-    plan, project = facts.located, facts.project
-    systems = [facts.database.system] if facts.database is not None else [each for each in project.systems if not each.stores_nothing]
-    system = systems[0] if len(systems) == 1 else None
-    has_default_faults = request.leaves_open("nemesis") and implies_default_faults(plan.target, facts)
-    is_refused = system is not None and (system.unsafe or system.refused or (bool(system.wrong) and not plan.target))
-    if system is None or is_refused or not (request.is_series or chooses_faults(plan, has_default_faults)):
-        return gather_evidence(plan, project, system, Trial.SKIPPED)
-    evidence = gather_evidence(plan, project, system, Trial.MADE)
-    announce_evidence(evidence, system)
-    return evidence
 
 
 def _plan_survey(request: Request, plan: Plan) -> Plan:

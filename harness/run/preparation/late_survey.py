@@ -58,7 +58,10 @@ def _follow(decision: Decision, setup: Setup) -> Setup:
     plan, decided = setup.plan, decision.make_plan()
     if decision.system is None or not decision.system.answered:  # the limits that an earlier survey has found still hold
         return setup.revise(admission=msgspec.structs.replace(plan.admission, hazards=decided.admission.hazards))
-    admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned, untraced=plan.admission.untraced)
+    earlier = plan.admission
+    admission = msgspec.structs.replace(
+        decided.admission, warned=earlier.warned, untraced=earlier.untraced, allow_faults=earlier.allow_faults
+    )
     setup = setup.revise(admission=admission, concurrency=decided.concurrency)
     if not decision.request.is_assessment:  # that gives each of its runs a limit
         setup = setup.revise(time_limit=decided.time_limit)

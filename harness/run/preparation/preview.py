@@ -6,20 +6,17 @@ from collections.abc import Iterator
 
 import msgspec
 
-from splitbrain.harness.core.decisions.hazards import Hazards
-from splitbrain.harness.core.decisions.restart_evidence import NOT_TRIED
 from splitbrain.harness.core.decisions.target_loading import load_target_class
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.nemesis.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import decide
-from splitbrain.harness.run.preparation.evidence import Trial, describe_evidence, gather_evidence
 from splitbrain.harness.run.preparation.facts import Facts
+from splitbrain.harness.run.preparation.fault_consent import allow_every_fault, choose_for_plan
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.run.preparation.run_commands import narrow_selection, suggest_plan
-from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport, list_schedule_faults
+from splitbrain.harness.run.preparation.run_commands import suggest_plan
+from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport
 
 
 def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:
@@ -33,38 +30,16 @@ def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:
     alone = msgspec.structs.replace(facts, located=suggest_plan(facts.located, system), project=ProjectReport([system], {}))
     try:
         decision = decide(request, alone)
-        setup = set_up(decision.make_plan())
+        needs_consent = list(choose_for_plan(decision.make_plan()).unallowed)
+        setup = set_up(allow_every_fault(decision).make_plan())
         driver = setup.schedule([row.node for row in (decision.system or system).nodes])
     except SplitbrainError as error:
         system.warnings.append(f"the command below would be refused: {error.seen}; {error.way_out}")
         return
     clients = setup.plan.threads(system.serving)
     system.decision = Preview(
-        setup.plan.workload, clients, setup.failover_s, list(driver.episodes), driver.time_limit_s, driver.is_single_round
+        setup.plan.workload, clients, setup.failover_s, list(driver.episodes), driver.time_limit_s, driver.is_single_round, needs_consent
     )
-
-
-def foresee_evidence(facts: Facts, system: SystemReport) -> Facts:
-    """Return the facts with the evidence that the suggested command would have if its copy returned whole. This starts nothing."""
-    plan, project = facts.located, facts.project
-    if system.wrong or not plan.is_borrowed:
-        return facts
-    if narrow_selection(plan, system, project) != plan:
-        project = ProjectReport([system], {}, containers={row.node: project.containers[row.node] for row in system.nodes})
-    faulted = facts.database.system if facts.database is not None else system
-    return msgspec.structs.replace(facts, evidence=gather_evidence(plan, project, faulted, Trial.ASSUMED))
-
-
-def add_evidence(facts: Facts, system: SystemReport) -> None:
-    """Add to a running system's report which faults need evidence. A short test would name its faults, so it gets none of those."""
-    if system.wrong or not facts.located.is_borrowed:
-        return
-    system.evidence = describe_evidence(facts.evidence, system)
-    doubts = facts.evidence.list_doubts(system.settings) | dict.fromkeys(facts.evidence.pending, NOT_TRIED)
-    withheld = judge_faults(load_faults(), Hazards(unproven=doubts)).withheld
-    system.faults = [kind for kind in system.faults if kind not in withheld]
-    if system.schedule and not withheld.keys().isdisjoint(list_schedule_faults(system.schedule)):
-        system.schedule = ""
 
 
 def describe_preview(preview: Preview) -> Iterator[str]:

@@ -18,6 +18,8 @@ class Request(msgspec.Struct, frozen=True):
     is_series      it is for the many runs of `search` or `shrink`
     confirmed      the user has given --yes
     accepts_real_effects  the user has given --yes-outside
+    allow_faults   the faults that Splitbrain may choose for a running system: those of --allow-faults, and those confirmed at a terminal
+    named_rows     the failures that --nemesis names for an assessment, which allows their faults
     other_options  the words to append to each suggested command
     is_assessment  it is for the runs on one service of an assessment
     jobs           how many rows of an assessment to play at once; None lets the load decide
@@ -38,6 +40,8 @@ class Request(msgspec.Struct, frozen=True):
     known_absent: frozenset[str] = frozenset()
     known_fronts: Fronts | None = None
     only_rows: frozenset[tuple[str, str]] | None = None
+    allow_faults: frozenset[str] = frozenset()
+    named_rows: frozenset[str] = frozenset()
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""
@@ -59,7 +63,7 @@ class Request(msgspec.Struct, frozen=True):
 
     @property
     def implies_assessment(self) -> bool:
-        """Whether it leaves all about the faults on some Docker containers open. Without a named target, that means an assessment."""
+        """Whether it leaves all about the faults on some Docker containers open. That means an assessment."""
         if self.is_series or not self.has_containers or self.plan.namespace:
             return False
         return all(map(self.leaves_open, ("nemesis", "schedule", "time_limit")))

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.decisions.behind import select_own_options
-from splitbrain.harness.core.decisions.system_files import has_toml_suffix
 from splitbrain.harness.core.decisions.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.settings import defaults
@@ -106,9 +105,7 @@ def format_assessment_command(plan: Plan, systems: Sequence[SystemReport]) -> st
 
 
 def format_named_assessment_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:
-    """Return the command that assesses only this system. A run that names a target other than a system file has to ask for that."""
-    if not has_toml_suffix(system.target):
-        plan = msgspec.structs.replace(plan, nemesis=[defaults.ASSESS])
+    """Return the command that assesses only this system."""
     parts = ["splitbrain", "run", system.target, *_list_plan_options(plan), *_list_target_options(plan, [system])]
     return shlex.join([*parts, *other_options])
 

@@ -38,7 +38,6 @@ from splitbrain.harness.clusters.survey.entry_points import EntryPointRow, list_
 from splitbrain.harness.clusters.survey.logins import remember_refusal, settle_logins
 from splitbrain.harness.core.decisions.hazards import Hazards, assess_survey
 from splitbrain.harness.core.decisions.node_roles import Topology, describe_topology, make_target_site
-from splitbrain.harness.core.decisions.restart_evidence import Settings
 from splitbrain.harness.core.decisions.system_files import FileTarget, list_workloads
 from splitbrain.harness.core.decisions.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.error_words import name_error
@@ -73,7 +72,6 @@ from splitbrain.harness.run.preparation.coordinators import locate_coordinators
 from splitbrain.harness.run.preparation.late_members import list_stopped_members
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
-from splitbrain.harness.run.preparation.volatile_settings import read_volatile_settings
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
 
@@ -111,7 +109,10 @@ class NodeRow(msgspec.Struct):
 
 
 class Preview(msgspec.Struct, frozen=True):
-    """What a run with the default faults would do. With `is_single_round`, it plays each episode once, and may end before `limit_s`."""
+    """What a run with the default faults would do. With `is_single_round`, it plays each episode once, and may end before `limit_s`.
+
+    `needs_consent` has the faults about which it would ask, since the system is a running one.
+    """
 
     workload: str
     clients: int
@@ -119,6 +120,7 @@ class Preview(msgspec.Struct, frozen=True):
     episodes: list[str]
     limit_s: float
     is_single_round: bool
+    needs_consent: list[str] = []
 
 
 class SystemReport(msgspec.Struct):
@@ -142,8 +144,6 @@ class SystemReport(msgspec.Struct):
     not_default  fault -> why the default leaves it out, although it endangers no data
     unpromised  the faults that the system need not survive
     needs_survivor  it may need an operator once all its nodes have stopped
-    settings    those that a restart may change; never displayed
-    evidence    sentences about the faults that need evidence; filled in by `look`
     topology    that of the nodes that run the target, so without a helper system
     cache       its settings that only a cache has
     stores_nothing  why it has no write to lose, as a clause; "" if it stores data
@@ -192,8 +192,6 @@ class SystemReport(msgspec.Struct):
     not_default: dict[str, str] = {}
     unpromised: list[str] = []
     needs_survivor: bool = False
-    settings: Settings = {}
-    evidence: list[str] = []
     fails_over: bool = True
     may_be_starting: bool = False
     retry_s: float = 0.0
@@ -448,7 +446,6 @@ async def _inspect_system(
         _apply_survey(report, survey)
         report.coordination = locate_coordinators(survey.coordination, system, {row.node: row.name for row in rows})
         _apply_promises(report, target, survey, is_copy)
-        report.settings = await read_volatile_settings(target, site)
     except SplitbrainError as error:
         report.wrong, report.way_out, report.refused = error.seen, error.way_out, isinstance(error, AccessError)
         report.silent = isinstance(error, SetupError) and NO_ANSWER.search(error.seen) is not None

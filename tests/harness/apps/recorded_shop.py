@@ -67,7 +67,7 @@ class Project:
 
     def __init__(self, name):
         self.name = name
-        self.run = ["run", "--compose", name, "--yes-outside"]
+        self.run = ["run", "--compose", name, "--yes-outside", "--allow-faults=kill"]
 
     def execute(self, service, script):
         return run_docker("exec", list_containers(self.name, service)[0], "sh", "-c", script)

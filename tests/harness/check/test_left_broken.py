@@ -18,6 +18,15 @@ def test_a_run_that_breaks_a_borrowed_container_does_not_pass(tmp_path, is_borro
     assert play_breaking_app(SimulatedAssessment(tmp_path), "primary-kill", is_borrowed).valid == valid
 
 
+@pytest.mark.promise(name="restarts-end-faults")
+def test_a_run_in_which_a_container_restarts_unasked_does_not_pass(tmp_path):
+    assessment = SimulatedAssessment(tmp_path)
+    assessment.play("primary-kill", run=simulate_failure("primary-kill").emit(END_S, "restarted-unasked", container="shop-app-1", code=1))
+    results = judge_assessment(assessment.folder, assessment.record, assessment.parts)
+    assert results.valid == "unknown" and results.reasons[0].code == "restarted-unasked" and "shop-app-1" in results.reasons[0].headline
+    assert list(results.broken_containers) == ["shop-app-1"]
+
+
 @pytest.mark.costly
 @pytest.mark.parametrize("not_played", ["", "its fault had no effect"], ids=["with a row", "without a row"])
 def test_an_assessment_that_breaks_a_borrowed_container_does_not_pass(tmp_path, not_played):

@@ -141,7 +141,8 @@ def test_repeat_counts_the_anomaly_of_the_first_finding(run, capsys, monkeypatch
         monkeypatch.setattr(repeat_command, name, lambda what, *_: started.append(what) or RunEnd(repeated, read_results(repeated), 1))
     for name in ("notes.py", "append.py"):
         Path(name).touch()
-    code, out, err = run_cli(capsys, "run", STORE / "latest", "--repeat", 2, "--yes-outside" if run is SCENARIOS else "--allow-code")
+    consent = ["--yes-outside", "--allow-faults=kill"] if run is SCENARIOS else ["--allow-code"]
+    code, out, err = run_cli(capsys, "run", STORE / "latest", "--repeat", 2, *consent)
     assert code == 1 and out.startswith(f"INVALID  {run.anomaly}") and "in 2 of 2 runs" in out, err
     assert f"the runs are in {repeated / 'repeats'}" in out and len(started) == 2
     if run is SCENARIOS:

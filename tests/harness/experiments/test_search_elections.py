@@ -35,6 +35,8 @@ from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.etcd import Etcd
 from testkit.harness.stored_runs import S, write_stored_run
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 NODES = ["n1", "n2", "n3"]
 NO_SCORES = TraitScores([], {})
 MS = S // 1000

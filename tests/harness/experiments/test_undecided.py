@@ -321,7 +321,23 @@ def test_scenario_run_without_a_verdict_exits_with_2(tmp_path, monkeypatch, caps
 
     monkeypatch.setattr("splitbrain.harness.apps.scenarios.runs.ScenarioRun._run_campaign", run_campaign)
     monkeypatch.setattr(run_command, "find_suite", lambda *_: SimpleNamespace(source=""))
-    assert main(["run", "shop.toml", "--compose", "shop", "--yes-outside", "--no-html", "--json", "--store", str(tmp_path)]) == 2
+    assert (
+        main(
+            [
+                "run",
+                "shop.toml",
+                "--compose",
+                "shop",
+                "--yes-outside",
+                "--allow-faults=kill",
+                "--no-html",
+                "--json",
+                "--store",
+                str(tmp_path),
+            ]
+        )
+        == 2
+    )
     assert "2 of 2 trials had no verdict: it never reached its deadline" in json.loads(capsys.readouterr().out)["notes"]
 
 

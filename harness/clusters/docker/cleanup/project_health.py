@@ -10,7 +10,7 @@ import contextlib
 import copy
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 
 from docker.errors import NotFound
@@ -46,6 +46,11 @@ class ProjectHealth:
         pool = self._make_pool()
         self._was_healthy = {name: pool.submit(self._await_first_pass, inspected, startup_s) for name, inspected in self._before.items()}
         pool.shutdown(wait=False)
+
+    @property
+    def before(self) -> Mapping[str, Inspected]:
+        """The inspections of the containers, from before the run."""
+        return self._before
 
     def wait_for_first_checks(self) -> None:
         """Wait until it is known which containers are healthy."""

@@ -205,6 +205,16 @@ class PodHost(HostDefaults):
     async def start(self, nodes: Sequence[str]) -> None:
         await self._lifecycle.start(nodes)
 
+    async def allow_exits(self, token: str, nodes: Sequence[str]) -> None:
+        """Take note that a fault may end these nodes' containers, until `end_exits`."""
+        for node in nodes:
+            self._tracker.members[node].reactions.may_exit.add(token)
+
+    async def end_exits(self, token: str) -> None:
+        """Take note that later exits are no longer this fault's."""
+        for member in self._tracker.members.values():
+            member.reactions.may_exit.discard(token)
+
     async def delete_pods(self, nodes: Sequence[str], grace_s: float) -> dict[str, NodeEvidence]:
         return await self._lifecycle.delete(nodes, grace_s)
 

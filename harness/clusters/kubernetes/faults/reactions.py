@@ -14,7 +14,7 @@ from collections.abc import Collection
 from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_loss, get_container_id, get_container_spec, read_back_off
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
 from splitbrain.harness.core.events.base import Emit
-from splitbrain.harness.core.events.cluster import KubernetesReacted
+from splitbrain.harness.core.events.cluster import KubernetesReacted, RestartedUnasked
 from splitbrain.harness.core.events.exits import DataDiscarded, ExitApart, ExitByOthers, UnexpectedExit
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
@@ -28,13 +28,16 @@ class PodReactions:
     """Reports Kubernetes' reactions for one node. `has_data` says that the node belongs to the system under test.
 
     ended_by_us  the ids of the containers that a fault ended
+    may_exit     the ids of the active faults that may make the container exit
     crashed      whether the latest exit was the service's own
     """
 
     def __init__(self, node: str, container: str, has_data: bool, emit: Emit) -> None:
         self._node, self._container, self._has_data, self._emit = node, container, has_data, emit
         self.ended_by_us: set[str] = set()
+        self.may_exit: set[str] = set()
         self.crashed = False
+        self._unasked: dict[str, int] = {}  # the id of a container that no fault has ended -> its exit code
         self._ended: set[str] = set()  # containers whose exits have been seen
         self._stopped_because: dict[str, str] = {}  # container id -> the kubelet's message
         self._reported_back_off: tuple[str, int] = ("", 0)
@@ -63,11 +66,16 @@ class PodReactions:
         if (seconds := read_back_off(new, container)) and self._reported_back_off != (new_id, seconds):
             self._reported_back_off = (new_id, seconds)
             self.report("BackOff", f"the kubelet waits {seconds} s before it restarts {node} (CrashLoopBackOff)")
-        if old_id and new_id not in ("", old_id):
-            self.report("Restarted", f"the kubelet restarted the container of {node} (restart {status.get('restartCount', 0)})")
         self._note_exits_before(old)
         exits = [each for each in _list_exits(new, container) if each["containerID"] not in self._ended]
         self._ended.update(each["containerID"] for each in exits)
+        for state in exits:
+            if (ended_id := str(state["containerID"]).rpartition("/")[2]) not in self.ended_by_us and not self.may_exit:
+                self._unasked[ended_id] = int(state.get("exitCode", -1))
+        if old_id and new_id not in ("", old_id):
+            self.report("Restarted", f"the kubelet restarted the container of {node} (restart {status.get('restartCount', 0)})")
+            if old_id in self._unasked:
+                self._emit(RestartedUnasked(new.name, self._unasked.pop(old_id)))
         return exits
 
     def _note_exits_before(self, pod: Pod) -> None:

@@ -29,7 +29,7 @@ from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
 from splitbrain.harness.run.preparation.real_effects import Original
 from splitbrain.harness.testing import calls
 
-RUNNING = ("--compose", "shop", "--yes-outside")
+RUNNING = ("--compose", "shop", "--yes-outside", "--allow-faults=kill")
 COPY_COMMAND = "`docker stop shop-api-1 && splitbrain run --compose shop.yaml -- COMMAND`"
 TAKEN_PORT = 81
 

@@ -53,6 +53,7 @@ def record(folder, environment, options=(), **settings):
             project,
             "--yes",
             "--yes-outside",
+            "--allow-faults=kill",
             "--store",
             folder / "store",
             *options,

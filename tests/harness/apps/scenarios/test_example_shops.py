@@ -28,7 +28,7 @@ def test_loyalty_in_docker(bugs, expected, tmp_path, monkeypatch):
     monkeypatch.setenv("LOYALTY_PASSWORD", "open-sesame")
     with start_project(bugs, TOP / "examples" / "loyalty") as project:
         before = describe_state(project)
-        results = run_to_verdict(f"examples/loyalty/loyalty.toml --compose {project} --yes-outside --no-html", tmp_path)
+        results = run_to_verdict(f"examples/loyalty/loyalty.toml --compose {project} --yes-outside --allow-faults kill --no-html", tmp_path)
         assert describe_state(project) == before
     assert list_findings(results) == expected
     assert results["valid"] is (not expected), results["reason"]
@@ -54,7 +54,7 @@ def market(request, kubernetes_lab, tmp_path_factory):
 def test_market_on_kubernetes(kubernetes_lab, market, scenario, tmp_path):
     expected = MARKET_BUGS[scenario] if market == "market-all" else set()
     before = kubernetes_lab.describe_namespace(market)
-    where = f"--context {CONTEXT} --namespace {market} --agent-image {AGENT} --yes-outside"
+    where = f"--context {CONTEXT} --namespace {market} --agent-image {AGENT} --yes-outside --allow-faults kill"
     results = run_to_verdict(f"examples/market/market.toml {where} --trial {scenario}", tmp_path)
     assert list_findings(results) == expected
     assert results["valid"] is (not expected), results["reason"]

@@ -82,7 +82,7 @@ def join_reasons(out):
 
 
 def run_file(capsys):
-    return run_cli(capsys, "run", "market.toml", "--compose", "market", "--yes-outside", "--junit", "junit.xml")
+    return run_cli(capsys, "run", "market.toml", "--compose", "market", "--yes-outside", "--allow-faults=kill", "--junit", "junit.xml")
 
 
 @pytest.mark.costly

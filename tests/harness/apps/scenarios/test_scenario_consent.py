@@ -49,7 +49,15 @@ def test_a_running_application_needs_its_own_consent(started, capsys, where):
     assert run(where) == 254 and not started
     assert "--yes-outside" in capsys.readouterr().err
     assert run(f"{where} --yes") == 254 and not started
-    assert run(f"{where} --yes-outside") == 0 and started[0].is_borrowed
+    assert run(f"{where} --allow-faults kill") == 254 and not started
+    assert run(f"{where} --yes-outside --allow-faults kill") == 0 and started[0].is_borrowed
+
+
+@pytest.mark.promise(name="faults-asked")
+def test_a_script_must_also_allow_the_crashes(started, capsys):
+    assert run("--compose shop --yes --yes-outside") == 254 and not started
+    commands = [shlex.split(line)[1:] for line in capsys.readouterr().err.splitlines() if line.startswith("  splitbrain ")]
+    assert [main(command) for command in commands] == [0, 0] and [plan.is_borrowed for plan in started] == [False, True]
 
 
 def test_the_refusal_has_the_command_for_a_copy_which_needs_no_consent(started, capsys):

@@ -96,7 +96,7 @@ def test_a_mistake_is_refused_with_the_file_and_the_key(file, capsys, old, new, 
     [
         ([], "scenarios need an application"),
         (["--compose", "x", "--nemesis", "kill"], "--nemesis does not apply to the scenario file"),
-        (["--compose", "x", "--yes-outside", "--trial", "chekout.123456"], "the closest name is checkout"),
+        (["--compose", "x", "--yes-outside", "--allow-faults=kill", "--trial", "chekout.123456"], "the closest name is checkout"),
         (["--compose", "x", "--time-limit", "0"], "--time-limit 0.0 is not a number from 1 up"),
     ],
 )

@@ -32,7 +32,7 @@ def till(kubernetes_lab):
 
 def build_command(namespace, folder, option="", image=AGENT):
     (folder / "pay.toml").write_text(SCENARIO.replace("OPTION", option))
-    where = ["--context", CONTEXT, "--namespace", namespace, "--agent-image", image, "--yes-outside"]
+    where = ["--context", CONTEXT, "--namespace", namespace, "--agent-image", image, "--yes-outside", "--allow-faults=kill"]
     return [sys.executable, "-P", "-m", "splitbrain", "run", str(folder / "pay.toml"), *where, "--store", str(folder / "store")]
 
 

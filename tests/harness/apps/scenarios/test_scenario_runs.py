@@ -33,7 +33,19 @@ def market():
 
 
 def run_file(project, store, *options, file=FOLDER / "market.toml"):
-    command = [*SPLITBRAIN, "run", str(file), "--compose", project, "--yes-outside", "--store", str(store), "--json", *options]
+    command = [
+        *SPLITBRAIN,
+        "run",
+        str(file),
+        "--compose",
+        project,
+        "--yes-outside",
+        "--allow-faults=kill",
+        "--store",
+        str(store),
+        "--json",
+        *options,
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=560)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)
@@ -64,7 +76,15 @@ def test_a_worker_that_starts_late_is_not_taken_for_part_of_a_trial(market, tmp_
     run_docker("kill", "--signal=STOP", worker)
     try:
         judged = sb.run_scenarios(
-            scenario, compose=market, yes_outside=True, service="nginx", ready="GET /health", within=1, time_limit=1, store=tmp_path
+            scenario,
+            compose=market,
+            yes_outside=True,
+            allow_faults="kill",
+            service="nginx",
+            ready="GET /health",
+            within=1,
+            time_limit=1,
+            store=tmp_path,
         )
     finally:
         run_docker("kill", "--signal=CONT", worker)
@@ -104,7 +124,7 @@ def test_steps_and_rules_can_be_functions_and_queries(market, splitbrain_scenari
         see={"rows": "SQL postgres: SELECT balance FROM wallets WHERE id = {wallet.id}", "jobs": "REDIS redis: LLEN jobs"},
         rule={"no deposit is lost": lambda trial: trial.rows[0]["balance"] >= trial.ok, "no job is queued": "jobs == 0"},
     )
-    judged = splitbrain_scenarios(scenario, compose=market, yes_outside=True, within=1, time_limit=20)
+    judged = splitbrain_scenarios(scenario, compose=market, yes_outside=True, allow_faults="kill", within=1, time_limit=20)
     assert judged.results.valid is False and list_findings(json.loads(judged.results.to_json())) == {
         ("no deposit is lost", "read-modify-write")
     }
@@ -125,7 +145,9 @@ def test_connections_that_leave_the_project_are_blocked_and_listed(market, tmp_p
     try:
         assert any(can_connect() or time.sleep(0.2) for _ in range(50))
         scenario = sb.Scenario("pay", do={"call": lambda _: reached.append(can_connect())}, rule={"anything": "ok >= 0"})
-        results = sb.run_scenarios(scenario, compose=market, yes_outside=True, within=0.1, allow=allow, store=tmp_path).results
+        results = sb.run_scenarios(
+            scenario, compose=market, yes_outside=True, allow_faults="kill", within=0.1, allow=allow, store=tmp_path
+        ).results
         assert set(reached) == {is_reached} and can_connect()
     finally:
         run_docker("rm", "-f", outside)
@@ -141,7 +163,19 @@ def test_the_project_is_as_it_was_after_a_death_in_the_middle_of_a_crash(market,
     )
     before = describe_state(market)
     watching = ["docker", "events", "--filter=event=die", f"--filter=label=com.docker.compose.project={market}"]
-    command = [*SPLITBRAIN, "run", str(file), "--compose", market, "--yes-outside", "--store", str(tmp_path), "--quiet", "--no-html"]
+    command = [
+        *SPLITBRAIN,
+        "run",
+        str(file),
+        "--compose",
+        market,
+        "--yes-outside",
+        "--allow-faults=kill",
+        "--store",
+        str(tmp_path),
+        "--quiet",
+        "--no-html",
+    ]
     with subprocess.Popen(watching, stdout=subprocess.PIPE) as events, subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as run:
         try:
             assert events.stdout.readline()

@@ -22,6 +22,8 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.etcd import Etcd
 from tests.harness.prepared import open_series
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 HEALTHY = ClusterState(frozenset({"shop_db_1", "shop_db_2"}))
 WITH_DATA = HEALTHY._replace(hazards=Hazards({Consequence.ENDS_PROCESS: "there is no append-only file"}))
 KILL = {"at": "1s", "fault": "kill", "target": "n1", "for": "1s"}

@@ -95,8 +95,22 @@ def test_only_a_services_own_exit_is_a_finding(container, state, event, ours, bl
     new = with_status(old, containerID="containerd://b", lastState={"terminated": {**state, "containerID": "containerd://a"}})
     (ended,) = reactions.compare(old, new)
     reactions.classify_exit(new, ended, [])
-    assert [kind for kind in kinds if kind != "kubernetes"] == blamed
+    assert [kind for kind in kinds if kind != "kubernetes"] == ([] if ours else ["restarted-unasked", *blamed])
     assert reactions.compare(new, new) == []
+
+
+@pytest.mark.parametrize("may_exit", [True, False])
+@pytest.mark.promise(name="restarts-end-faults")
+def test_a_restart_is_unasked_unless_a_fault_allowed_the_exit(may_exit):
+    kinds, old = [], make_pod()
+    reactions = PodReactions("n1", "db", True, lambda event: kinds.append(event.tag))
+    ended = {"terminated": {"exitCode": 137, "containerID": "containerd://a"}}
+    reactions.may_exit = {"7"} if may_exit else set()
+    reactions.compare(old, down := with_status(old, state=ended))
+    assert "restarted-unasked" not in kinds
+    reactions.may_exit = set()
+    reactions.compare(down, with_status(old, containerID="containerd://b", lastState=ended))
+    assert ("restarted-unasked" in kinds) is not may_exit
 
 
 def test_only_a_new_pod_of_the_same_workload_takes_a_nodes_place():

@@ -45,6 +45,8 @@ from splitbrain.targets.preflight_errors import diagnose_no_answer
 from tests.harness.terminal import Terminal
 from tests.nemeses.schedule_drivers import make_driver
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 REACH = Survey(reaches=("the replica db2",), hidden=("triggers, without the privilege TRIGGER",))
 RISK = REACH._replace(risk="a subscriber may stop")
 
@@ -242,7 +244,7 @@ def test_new_system_is_waited_for_until_it_is_healthy_or_inspected_again_by_the_
     system.answers = [unhealthy, unhealthy, Survey()]
     assert system.run("--compose", "shop") and system.plans[-1].admission.inspected
     system.answers = [unhealthy]
-    assert system.run("postgres", "--compose", "shop") and not system.plans[-1].admission.inspected
+    assert system.run("postgres", "--compose", "shop", "--nemesis", "default") and not system.plans[-1].admission.inspected
 
 
 @pytest.mark.parametrize("place", ["url", "compose"])
@@ -392,10 +394,12 @@ async def admit_in_runs_process(plan, answer, decision=None, inspect=lambda plan
     cluster = SimpleNamespace(needs_tidying=True, nodes=[Node("n1", 0)], apart={}, read_containers=lambda: succeed_with(containers))
     vars(orchestrator).update(view=SimpleNamespace(), target=setup.target, cluster=cluster, folder=None, setup=setup, decision=decision)
     orchestrator._run_with_deadline = run_with_deadline
+    orchestrator.running, orchestrator.events = SimpleNamespace(), SimpleNamespace()
     with pytest.MonkeyPatch.context() as patch, contextlib.suppress(UsageError, SetupError):
         patch.setattr(type(setup.target), "survey", Target.survey if answer is None else survey)
         patch.setattr(type(setup.target), "preflight", Target.preflight)
         patch.setattr(run_orchestrator, "await_ready", lambda *_: succeed_with(None))
+        patch.setattr(run_orchestrator, "announce_lasting_data", lambda *_: None)
         patch.setattr(run_orchestrator, "retry_hook", lambda target, hook, *_: succeed_with(written.append(hook)))
         await orchestrator._bring_target_up(["n1"])
     inspect(orchestrator.plan)
@@ -417,7 +421,7 @@ async def test_a_late_check_tells_the_gate_of_the_data_and_keeps_what_the_contai
 def test_answer_at_the_terminal_accepts_only_the_risk_that_was_shown(system, monkeypatch):
     monkeypatch.setattr(consent, "is_agreed", lambda question: True)
     system.answers = [RISK._replace(trouble="its replica is not connected")]
-    assert system.run(*system.places["named"])
+    assert system.run(*system.places["named"], "--nemesis", "default")
     assert asyncio.run(admit_in_runs_process(system.decision.make_plan(), RISK, system.decision))
     assert not asyncio.run(admit_in_runs_process(system.decision.make_plan(), Survey(risk="a filter may stop it"), system.decision))
 

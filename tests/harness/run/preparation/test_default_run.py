@@ -31,6 +31,8 @@ from tests.harness.gated_project import IN_MEMORY, imitate_project
 from tests.harness.lagging_database import PlainTarget
 from tests.harness.run.failing_over import run_faults
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 EPISODES = ["first", "second", "third"]
 
 

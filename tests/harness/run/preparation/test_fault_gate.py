@@ -64,7 +64,6 @@ def project(tmp_path, monkeypatch):
     return imitate_project(tmp_path, monkeypatch)
 
 
-DAMAGING = {"bit_flip", "chunks", "truncate"}  # no trial shows that a server starts again after them
 NAMED = [by_nemesis, beside_the_default, by_plan_file, by_line, by_hand, by_mix_that_names_it, by_search_that_names_it]
 CHOSEN = [by_bare_run, by_mix, by_episode, by_fallback, by_search]
 WAYS = [(request, None) for request in (*NAMED, *CHOSEN)]
@@ -88,7 +87,7 @@ def test_every_fault_in_every_way(project, capsys, fault, ask, again):
         return
     said = "".join(capsys.readouterr())
     assert project.injected <= HARMLESS | {fault}
-    if fault in UNSUPPORTED or (fault in {"maintenance", *DAMAGING} and ask not in NAMED):  # these must be named even if there is no data
+    if fault in UNSUPPORTED or (fault == "maintenance" and ask not in NAMED):  # that must be named even if there is no data
         assert fault not in project.injected
         assert again or fault in said
     elif fault in HARMLESS:
@@ -112,11 +111,11 @@ def test_the_built_in_choices_spare_the_data_even_with_yes(project, monkeypatch,
     assert {"partition", "pause"} <= project.injected <= HARMLESS and "kill" in project.driver.left_out
 
 
-def test_an_empty_system_gets_every_fault_that_it_returns_from(project, capsys):
+def test_an_empty_system_gets_every_fault_that_is_allowed(project, capsys):
     project.survey = Survey()
     supported = set(FAULTS) - UNSUPPORTED
     project.run_schedule(drawn=True, line=[line(fault) for fault in sorted(supported)])
-    assert project.injected == supported - {"maintenance", *DAMAGING} and "warning" not in capsys.readouterr().err
+    assert project.injected == supported - {"maintenance"} and "warning" not in capsys.readouterr().err
 
 
 @pytest.mark.costly

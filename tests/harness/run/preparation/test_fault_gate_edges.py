@@ -29,6 +29,8 @@ from testkit.harness.stored_events import collect_by_tag
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
 from tests.harness.gated_project import MECHANISMS, NODES, by_bare_run, by_line, by_mix, imitate_project, line, replay, replay_plan
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 LOST_IN_RESTART = {Consequence.ENDS_PROCESS: "its keys are only in memory"}
 LOST_IN_ISOLATION = {Consequence.ISOLATES_NODE: "sessions expire"}
 

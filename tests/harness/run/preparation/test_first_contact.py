@@ -19,6 +19,8 @@ from splitbrain.targets.system_file.file import read_system_file
 from tests.harness.gated_project import NODES, imitate_project
 from tests.targets.programs import write_program
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 RUN = ["run", "--compose", "shop", "--offline", "--max-outage", "9s"]
 
 

@@ -30,6 +30,8 @@ from splitbrain.harness.store.results import combine_verdicts
 from tests.checkers.coverage_runs import S, context, log_with_enough_ops
 from tests.harness.prepared import prepare
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 DOCUMENT = {"openapi": "3.0.3", "paths": {}}
 SETTINGS = {"DATABASE_URL": "postgresql://market:market-password@postgres/market", "REDIS_URL": "redis://redis"}
 

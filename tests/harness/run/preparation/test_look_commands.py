@@ -20,6 +20,8 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.redis import Redis
 from tests.harness.gated_project import IN_MEMORY, imitate_project
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 
 @pytest.fixture
 def project(tmp_path, monkeypatch):

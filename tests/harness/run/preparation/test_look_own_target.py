@@ -14,6 +14,8 @@ from splitbrain.harness.run.preparation import survey as look
 from splitbrain.harness.store.plan import Plan
 from tests.harness.prepared import prepare
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 TARGET = """
 import splitbrain as sb
 from splitbrain.harness.core.protocols.containers import Instance, Survey

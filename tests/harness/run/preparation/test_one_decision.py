@@ -41,6 +41,8 @@ from testkit.harness.stored_events import collect_by_tag
 from tests.harness.gated_project import IN_MEMORY, NODES, SYSTEM_FILE, imitate_project
 from tests.harness.prepared import open_series
 
+pytestmark = pytest.mark.usefixtures("every_fault_allowed")
+
 LIMITS = ["--max-outage", "9s", "--max-latency", "2s", "--max-loss", "3s", "--workload", "set", "--time-limit", "60"]
 SURVEYS = {
     "plain": Survey(),

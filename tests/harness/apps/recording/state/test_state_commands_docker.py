@@ -27,7 +27,7 @@ def wallet(request, tmp_path_factory):
 
 
 def record(wallet, script):
-    options = ["--compose", wallet.name, "--yes", "--yes-outside", "--no-html", "--time-limit", "2"]
+    options = ["--compose", wallet.name, "--yes", "--yes-outside", "--allow-faults=kill", "--no-html", "--time-limit", "2"]
     done = wallet.run(*SPLITBRAIN, "run", *options, "--", "sh", "-c", script)
     print(done.stderr, done.stdout)
     return done
