@@ -24,7 +24,7 @@ from typing import Any
 
 from failover_cases import Case, Project, Write, retry
 from failover_probe import Attempt, measure_outage, run_probes
-from validation import TOP, Validation, run_splitbrain, select_cases
+from validation import ALLOW_FAULTS, TOP, Validation, run_splitbrain, select_cases
 
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.store.events import read_events
@@ -80,7 +80,7 @@ def run_case(case: Case) -> dict[str, Any]:
         if case.configure is not None:
             retry(partial(case.configure, project))
         with run_probes(retry(partial(open_working_probes, case, project))) as attempts:
-            arguments = ["run", "--compose", project.name, *shlex.split(case.arguments), "--store", str(store), "--json"]
+            arguments = ["run", "--compose", project.name, ALLOW_FAULTS, *shlex.split(case.arguments), "--store", str(store), "--json"]
             code, output, _ = run_splitbrain(*arguments)
     results = parse_results(output)
     if results is None:

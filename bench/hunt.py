@@ -29,7 +29,7 @@ from typing import Any
 
 from attached_systems import AttachedSystem
 from untuned import Series, build_parser, select_names
-from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
+from validation import ALLOW_FAULTS, TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 from splitbrain.harness.experiments.search.corpus import Corpus
 
@@ -120,7 +120,7 @@ UNTUNED = {
     "nats-7545": "nats -o version=2.12.1 -o sync=always -o admin=true -o replicas=5 --nodes 5",
     "etcd-19179": "etcd --cluster docker -o version=3.5.16 -o compaction=1 --nodes 1 --workload watch -w deletes=0.5",
     "postgres-18": f"{OWN_BUILD}PostgresBuild -o program=postgres-18.4 -o isolation=serializable --nodes 1",
-    PATRONI: "--compose {project}",
+    PATRONI: f"--compose {{project}} {ALLOW_FAULTS}",
     "etcd-20418": "etcd",
     "etcd-14140": "etcd -o version=3.5.1 --nodes 5",
     "etcd-20221": "etcd -o snapshot_count=100 --workload watch",

@@ -6,7 +6,7 @@ import re
 import shlex
 import tomllib
 
-from validation import TOP
+from validation import ALLOW_FAULTS, TOP
 
 BEFORE = "96977111"  # the last commit whose default run had 30 s of faults
 BUGS, CONTROLS, HUNT = "bugs", "controls", "hunt"
@@ -24,7 +24,7 @@ def _build_fixed_line(version: dict[str, str]) -> str:
 CASES = {
     BUGS: {name: version["run"] for name, version in VERSIONS.items()},
     CONTROLS: {
-        ATTACHED_MONGODB: f"--compose {{project}} {shlex.join(SAFE_MONGODB)}",
+        ATTACHED_MONGODB: f"--compose {{project}} {ALLOW_FAULTS} {shlex.join(SAFE_MONGODB)}",
         **{f"{name}-fixed": _build_fixed_line(version) for name, version in VERSIONS.items() if "fixed" in version},
         "consul": "consul",
         "etcd": "etcd",

@@ -16,6 +16,8 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
+# For the projects that a measurement starts itself, and then attaches to.
+ALLOW_FAULTS = "--allow-faults=partition,kill,stop,pause,delay,clock,slow_cpu,loss,flap,reset,fds,dns,rate,hold,release,rolling,clients"
 TOP = Path(__file__).resolve().parent.parent
 FIGURES = TOP / "bench" / "figures"
 # A git pathspec that excludes the results.

@@ -38,7 +38,9 @@ def read_lines(path):
 
 
 def test_load_goes_through_the_pooler_and_final_reads_to_the_servers(project, tmp_path):
-    run = splitbrain.run("postgres", compose=project, via="pgbouncer", workload="register", time_limit=3, store=tmp_path, **SHORT_RUN)
+    run = splitbrain.run(
+        "postgres", compose=project, via="pgbouncer", workload="register", nemesis="none", time_limit=3, store=tmp_path, **SHORT_RUN
+    )
     assert run.valid, run
     events = {event.get("phase", event["event"]): event for event in read_lines(run.folder / "events.jsonl")}
     roles, final_start = events["nodes"]["roles"], events["final"]["time"]

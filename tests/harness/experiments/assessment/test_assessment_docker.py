@@ -53,7 +53,10 @@ def test_a_running_project_keeps_the_data_in_its_memory(tmp_path):
         container = subprocess.check_output(["docker", "ps", "-qf", f"label=com.docker.compose.project={name}"], text=True).strip()
         client = ["docker", "exec", container, "redis-cli"]
         subprocess.run([*client, "set", "order", "paid"], check=True)
-        assert run_splitbrain(tmp_path, "run", "--compose", name, "--nemesis", "assess").returncode == 0
+        assert (
+            run_splitbrain(tmp_path, "run", "--compose", name, "--nemesis", "assess", "--allow-faults", "stop,kill,partition").returncode
+            == 0
+        )
         assert [row["failure"] for row in read_rows(tmp_path)] == ["primary-isolation"]
         assert subprocess.check_output([*client, "keys", "*"], text=True).split() == ["order"]
     finally:

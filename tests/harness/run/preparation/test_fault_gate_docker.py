@@ -11,11 +11,12 @@ from testkit.harness.owned_systems import SYSTEMS, start_owned_system
 from tests.harness.runs import splitbrain
 
 pytestmark = [pytest.mark.docker, pytest.mark.timing, pytest.mark.slow]
-SHORT = ["--healthy", "1", "--rate", "15", "--no-html"]
+ALLOW_ALL = f"--allow-faults={','.join(list_registered('faults'))}"  # so that only the data keeps a fault away
+SHORT = ["--healthy", "1", "--rate", "15", "--no-html", ALLOW_ALL]
 COMMANDS = {
     "default": ["run", *SHORT, "--seed", "10", "--time-limit", "30"],
     "mix": ["run", *SHORT, "--schedule", "mix", "--seed", "12", "--time-limit", "25"],
-    "search": ["search", "--rate", "15", "--time-limit", "8", "--for", "40s", "--no-shrink"],
+    "search": ["search", "--rate", "15", "--time-limit", "8", "--for", "40s", "--no-shrink", ALLOW_ALL],
 }
 
 

@@ -67,7 +67,7 @@ def test_the_load_waits_for_the_job_and_the_set_up_and_a_replay_gets_a_fresh_cop
     write_compose(tmp_path, {"db": redis | {"build": ".", "image": "never-tagged"}, "job": job})
     write_compose(tmp_path, {"job": {"environment": {"PASSWORD": "${WORD}"}}}, "compose.override.yaml")
     set_up = f"{shlex.join(choose_program())} exec -T db redis-cli get log >>seen"
-    assert run_splitbrain(tmp_path, *RUN, "--profile", "jobs", "--set-up", set_up).returncode == 0
+    assert run_splitbrain(tmp_path, *RUN, "--profile", "jobs", "--set-up", set_up, "--nemesis", "none").returncode == 0
     assert run_splitbrain(tmp_path, "run", "store/latest", "--no-html").returncode == 0
     assert (tmp_path / "seen").read_text().split() == ["s3cr3t-word"] * 2
     assert json.loads((tmp_path / "store/latest/results.json").read_text())["tested"]["copy_of"] == [
@@ -113,7 +113,7 @@ def test_nothing_remains_after_a_signal(redis, moment, number, heal, tmp_path):
 
 def test_a_kept_copy_answers_until_it_is_healed(redis, tmp_path):
     write_compose(tmp_path, {"db": redis})
-    listing, healing = re.findall(r"`(.+?)`", run_splitbrain(tmp_path, *RUN, "--keep").stderr.splitlines()[-1])
+    listing, healing = re.findall(r"`(.+?)`", run_splitbrain(tmp_path, *RUN, "--keep", "--nemesis", "none").stderr.splitlines()[-1])
     keys = subprocess.getoutput(f"{listing.removesuffix(' ps')} exec -T db redis-cli dbsize </dev/null")
     assert run_splitbrain(tmp_path, *healing.split()[1:]).returncode == 0
     assert int(keys) > 0

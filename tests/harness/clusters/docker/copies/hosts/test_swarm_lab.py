@@ -195,7 +195,9 @@ def test_a_run_on_one_host_of_a_cluster_is_not_valid(lab, images, tmp_path, monk
         lab.docker(host, "run", *options, images["redis"], *DURABLE.split(), *role)
     wait_for("the replicas", lambda: lab.docker("h1", "exec", "db", "redis-cli", "info", check=False).count("state=online") == 2)
     monkeypatch.setenv("DOCKER_HOST", lab.get_url("h1"))
-    done = run_splitbrain(tmp_path, "run", "--compose", "shop", "--service", "db", "--nemesis", "assess", "--yes", "--offline")
+    done = run_splitbrain(
+        tmp_path, "run", "--compose", "shop", "--service", "db", "--nemesis", "assess", "--allow-faults", "stop,kill", "--yes", "--offline"
+    )
     results = json.loads((tmp_path / "store/latest/results.json").read_text())
     gaps = sorted(each["name"] for each in results["assessed"]["untested"] if each.get("gap"))
     assert (done.returncode, gaps) == (2, [get_address("h2"), get_address("h3")])

@@ -123,7 +123,7 @@ def test_program_is_led_to_the_copy(original, tmp_path):
 def test_target_that_cannot_be_confined_is_refused(original, tmp_path):
     file, _, port = original
     (tmp_path / "own.py").write_text(TARGET.replace("PORT", str(port)))
-    done = run_splitbrain(tmp_path, "run", "own.py", "--compose", file, *SHORT)
+    done = run_splitbrain(tmp_path, "run", "own.py", "--compose", file, *SHORT, "--nemesis", "none")
     assert count_keys(port) == 0
     assert done.returncode and f"127.0.0.1:{port}" in done.stderr
 
