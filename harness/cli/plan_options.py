@@ -37,7 +37,7 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     apply_options(plan, options, only=to_apply)
     if "apply" in explicit and not plan.apply:  # an unset variable must not test the unchanged project
         raise UsageError("--apply is empty", way_out="give a Compose override: --apply fix.yaml")
-    if "nemesis" in explicit and not plan.nemesis:  # nor pass without any fault
+    if "nemesis" in explicit and not plan.nemesis and plan.attach:  # nor let it pass without any fault
         raise UsageError("--nemesis is empty", way_out=f"name its faults, or write --nemesis {defaults.NO_FAULTS}")
     if replay is not None and not replay.names_nemesis and _leaves_faults_open(plan):
         plan.nemesis = ["default"]

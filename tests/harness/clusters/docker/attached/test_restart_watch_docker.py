@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.testing.compose import ComposeProjects
 from testkit.harness.copies import prepare_image, run_splitbrain, write_compose
-from tests.harness.runs import wait_until
+from tests.harness.runs import wait_until_false
 
 pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(300)]
 SERVER = ["redis-server", "--appendonly", "yes", "--appendfsync", "always", "--protected-mode", "no"]
@@ -29,7 +29,7 @@ def test_an_application_that_is_not_selected_restarts_and_ends_the_faults(tmp_pa
         project = projects.up(write_compose(tmp_path, services))
         labels = [f"--filter=label=com.docker.compose.{label}" for label in (f"project={project}", "service=db")]
         client = ["docker", "exec", subprocess.check_output(["docker", "ps", "-q", *labels], text=True).strip(), "redis-cli"]
-        wait_until(lambda: subprocess.check_output([*client, "get", "started"], text=True).strip() == "yes", 30)
+        assert wait_until_false(lambda: subprocess.check_output([*client, "get", "started"], text=True).strip() != "yes", 30)
         subprocess.run([*client, "rpush", "orders", "paid"], check=True)
 
         refused = run_splitbrain(tmp_path, "run", "--compose", project, "--service", "db", "--yes", "--no-html")

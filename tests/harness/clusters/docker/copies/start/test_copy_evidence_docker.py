@@ -49,7 +49,7 @@ def test_a_failed_start_is_quoted_and_stored(image, tmp_path, monkeypatch):
     script = r"echo begun; printf '\033[31mFATAL:  no library for MadeUp4\033[0m\nLOG:  shut down\n' > /var/log/db.log; exit 1"
     job = {"image": image, "command": ["echo", "migrated"], "environment": VARIABLES, "tty": True}
     write_compose(tmp_path, {"db": {"image": image, "command": ["sh", "-c", script], "depends_on": ["job"]}, "job": job})
-    done = run_splitbrain(tmp_path, *RUN)
+    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "none")
     assert done.returncode == 254
     assert "no library for ***" in done.stderr
     assert "[0m" not in done.stderr
@@ -66,7 +66,9 @@ def test_a_run_has_each_start_and_the_log_files_without_secrets(image, tmp_path)
     redis = {"image": image, "command": ["sh", "-c", RESTARTS], "restart": "always", "volumes": ["/data"]}
     job = {"image": image, "command": ["true", "--password=MadeUp5"], "environment": VARIABLES, "secrets": ["pw"]}
     write_compose(tmp_path, {"redis": redis, "job": job}, secrets={"pw": {"file": "pw.txt"}})
-    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "", "--time-limit", "6", "--junit", "store/junit.xml", "--set-up", "true MadeUp4")
+    done = run_splitbrain(
+        tmp_path, *RUN, "--nemesis", "none", "--time-limit", "6", "--junit", "store/junit.xml", "--set-up", "true MadeUp4"
+    )
     run = tmp_path / "store/latest"
     log = (run / "logs/n1/service.log").read_text()
     for line in ("start number", "filed by start"):
@@ -103,7 +105,7 @@ def test_a_run_and_its_replay_pass_over_a_rejected_password_and_show_neither(ima
     mounts = [f"./{name}:/etc/{name}:ro" for name in ("start.sh", "redis.conf", "login")]
     redis = {"image": image, "command": ["sh", "/etc/start.sh", "/etc/redis.conf"], "volumes": ["/data", *mounts], "secrets": ["pw"]}
     write_compose(tmp_path, {"redis": redis}, secrets={"pw": {"file": "pw.txt"}})
-    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "", "--time-limit", "3")
+    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "none", "--time-limit", "3")
     assert done.returncode == 0
     assert "before: ***" in (tmp_path / "store/latest/logs/n1/service.log").read_text()
     replayed = run_splitbrain(tmp_path, "run", "store/latest/plan.toml")
@@ -123,7 +125,7 @@ def test_values_of_env_files_are_masked_whatever_they_are_called(image, tmp_path
     (tmp_path / "db.env").write_text("HOOK=https://chat.test/MadeUp-3Rw8Zk5\nEVICT=allkeys-lru\n")
     command = ["sh", "-c", "echo error: ${LICENCE} $$HOOK $$EVICT; exit 1"]
     write_compose(tmp_path, {"db": {"image": image, "command": command, "env_file": "db.env"}})
-    done = run_splitbrain(tmp_path, *RUN)
+    done = run_splitbrain(tmp_path, *RUN, "--nemesis", "none")
     assert "error: *** *** allkeys-lru" in done.stderr
     assert not list_leaks(tmp_path, done)
     (logs,) = tmp_path.glob("store/*/logs")
