@@ -147,6 +147,7 @@ def _show_database(detection: ProjectReport, database: SystemReport) -> None:
     database.target, database.workload, database.workloads = application.target, application.workload, application.workloads
     database.nodes = [*(msgspec.structs.replace(row, role="application") for row in application.nodes), *database.nodes]
     database.writes += application.writes
+    database.leaves += application.leaves
     database.warnings += application.warnings
     database.entry_points, database.decision = [], application.decision
     detection.systems = [database]

@@ -56,7 +56,7 @@ def obtain_consent(decision: Decision, choice: FaultChoice | None = None) -> Dec
     choice = choose_for_plan(decision.make_plan()) if choice is None else choice
     questions = settle_questions(plan, choice)
     if system is not None and system.answered:
-        confirm_use(plan, confirmed, system.to_survey(), system.writes, asks_about_faults=bool(questions))
+        confirm_use(plan, confirmed, system.to_survey(), system.list_all_writes(), asks_about_faults=bool(questions))
     else:  # the run's process looks for risks
         confirm_use(plan, confirmed, asks_about_faults=bool(questions))
     if not questions:
@@ -150,7 +150,7 @@ def admit_attached_table(plan: Plan, system: SystemReport, confirmed: bool) -> N
         raise SetupError(f"{system.system}: {system.wrong}", UNTOUCHED, system.way_out)
     check_connections(survey, TABLE_CONNECTIONS, "the isolation table")
     print_notices(f"warning: {text}" for text in survey.warnings)
-    confirm_use(plan, confirmed, survey._replace(warnings=()), system.writes)
+    confirm_use(plan, confirmed, survey._replace(warnings=()), system.list_all_writes())
 
 
 def confirm_use(

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.clusters.attached.data_folders import add_data_risk, find_host_named_folder
+from splitbrain.harness.clusters.attached.lasting_data import describe_lasting_data
 from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
 from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
 from splitbrain.harness.clusters.survey.admission import (
@@ -137,7 +138,8 @@ class SystemReport(msgspec.Struct):
     answered    the system answered all queries
     silent      it did not answer, as when it is starting; `refused` if it refused the login, a permission or the TLS options
     unsafe      a run's writes would destroy existing data
-    writes      the objects that a run creates; `statements` are the requests by which it creates, changes and removes them
+    writes      the objects that a run creates and removes; `statements` are the requests by which it creates, changes and removes them
+    leaves      those that it cannot remove from a running system, with the reason
     serving     the number of nodes that get clients
     started     when the last of its containers was started, as Unix time; 0 if that is unknown
     entry_points  the proxies and routers that may be in front of it
@@ -178,6 +180,7 @@ class SystemReport(msgspec.Struct):
     silent: bool = False
     refused: bool = False
     writes: list[str] = []
+    leaves: list[str] = []
     statements: list[str] = []
     reaches: list[str] = []
     hidden: list[str] = []
@@ -227,9 +230,15 @@ class SystemReport(msgspec.Struct):
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
-        self.writes, self.statements = list(target.list_writes(EXAMPLE_PREFIX)), list(target.list_statements(EXAMPLE_PREFIX))
+        self.leaves = [what] if (what := describe_lasting_data(target, EXAMPLE_PREFIX)) else []
+        self.writes = [] if self.leaves else list(target.list_writes(EXAMPLE_PREFIX))
+        self.statements = list(target.list_statements(EXAMPLE_PREFIX))
         self.reaches, self.hidden, self.risk = list(survey.reaches), list(survey.hidden), survey.risk
         self.free_connections, self.connections_per_client = survey.free_connections, survey.connections_per_client
+
+    def list_all_writes(self) -> list[str]:
+        """Return what a run writes, for the question before it."""
+        return [*self.writes, *(f"data that stays, for you to remove: {each}" for each in self.leaves)]
 
     def to_survey(self) -> Survey:
         """Return the parts of the survey that decide whether a run may write."""
@@ -239,6 +248,7 @@ class SystemReport(msgspec.Struct):
     def describe_writes(self, lists_statements: bool = True) -> list[str]:
         """Return the lines of `look` about what a run writes."""
         lines = [f"a run writes and then removes {each}" for each in self.writes]
+        lines += [f"a run leaves its data, for you to remove: {each}" for each in self.leaves]
         if self.statements and lists_statements:
             lines += ["it does so with:", *(f"  {each}" for each in self.statements)]
         elif self.statements:

@@ -11,11 +11,13 @@ from splitbrain.harness.core.events.cluster import LeftBehind
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.nemesis.fault import Running
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
+from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.clients.lasting_data import announce_lasting_data
 from splitbrain.harness.run.planning.setup import make_target
+from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.store.plan import Plan
 from tests.harness.run.applications.application_drill import during_failover, run_drill
 
@@ -79,3 +81,11 @@ def test_the_results_list_what_an_application_has_left(tmp_path):
     results, _ = run_drill(tmp_path, during_failover, compose="shop")
     (left,) = results.left_behind
     assert f"{RUN}-" in left and [each.run_id for each in list_lasting_data()] == [RUN]
+
+
+@pytest.mark.parametrize(("cls", "stays"), [(Shelf, True), (TidyShelf, False)])
+def test_look_and_the_question_say_whether_the_data_stays(cls, stays):
+    system = SystemReport("shelf", "Shelf", [])
+    system.set_writes(cls({}), Survey())
+    for (line,) in (system.describe_writes(), system.list_all_writes()):
+        assert "RUN_ID-" in line and ("for you to remove" in line) == stays
