@@ -90,7 +90,9 @@ class RabbitMQ(Database):
             follows_project=True,
         ),
         "partitions": Option(
-            "pause_minority", "cluster_partition_handling: how nodes react to a network partition", start.PARTITION_HANDLING_MODES
+            "pause_minority",
+            "cluster_partition_handling: how nodes react to a network partition; it has no effect from RabbitMQ 4.3",
+            start.PARTITION_HANDLING_MODES,
         ),
         "frequent_snapshots": build_snapshot_option("move their Raft log into segments every 128 kB"),
         "user": Option("", "user name (default: guest)"),

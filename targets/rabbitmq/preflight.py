@@ -37,6 +37,7 @@ from splitbrain.targets.tls import build_context
 
 QUERY_TIMEOUT_S = 3.0
 MAX_FAULT_FAILOVER_TIMES = 4  # a run partitions or pauses a node for up to about this many times the failover time
+FIRST_WITHOUT_MNESIA = (4, 3)  # https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/4.3.0.md
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
 NODES_PATH = (
     "/api/nodes?columns=name,running,partitions,net_ticktime,mem_alarm,disk_free_alarm,mem_used,mem_limit,disk_free,disk_free_limit"
@@ -148,7 +149,8 @@ def _describe_queues(versions: Mapping[str, str], members: ApiRecords, queues: A
     """Return a survey with the existing queues, and the faults that spare them."""
     user_queues = [queue for queue in queues if not queue["name"].startswith(QUEUE_PREFIX)]
     tick_s = min(float(each.get("net_ticktime") or 0) for each in members)  # 0: unknown
-    destructive = _find_destructive_faults(user_queues, tick_s < MAX_FAULT_FAILOVER_TIMES * failover_s and len(members) > 1, tick_s)
+    may_split = tick_s < MAX_FAULT_FAILOVER_TIMES * failover_s and len(members) > 1 and any(map(_handles_partitions, versions.values()))
+    destructive = _find_destructive_faults(user_queues, may_split, tick_s)
     return Survey(
         versions=versions,
         holds=_describe_existing_data(user_queues),
@@ -236,6 +238,11 @@ def _describe_existing_data(queues: ApiRecords) -> str:
     if any("messages" not in queue for queue in queues):
         return queue_count
     return f"{queue_count} with {messages} message{'s' * (messages != 1)}" if queues else ""
+
+
+def _handles_partitions(version: str) -> bool:
+    """Return whether this version may have Mnesia, whose sides diverge in a partition. An unknown one may."""
+    return tuple(map(int, re.findall(r"\d+", version)[:2])) < FIRST_WITHOUT_MNESIA
 
 
 def _find_destructive_faults(queues: ApiRecords, may_split: bool, tick_s: float) -> dict[str, str]:

@@ -173,3 +173,13 @@ def test_a_queue_that_ends_with_its_consumer_is_protected(flag):
     queue = {"name": "jobs", "type": "classic", "durable": True, "messages": 1, "messages_persistent": 1}
     assert not preflight._find_destructive_faults([queue], False, 60)
     assert preflight._find_destructive_faults([{**queue, flag: True}], False, 60)
+
+
+@pytest.mark.parametrize(
+    ("versions", "may_discard"),
+    [(["4.2.5", "4.2.5"], True), (["4.3.0", "4.2.5"], True), (["", ""], True), (["4.3.0", "4.10.1"], False), (["5.0.0-rc.1"] * 2, False)],
+)
+def test_a_partition_discards_a_side_only_before_version_4_3(versions, may_discard):
+    members = [{"name": name, "running": True, "net_ticktime": 5} for name in ("n1", "n2")]
+    survey = preflight._describe_queues(dict(zip(("n1", "n2"), versions, strict=True)), members, [], 10.0)
+    assert bool(survey.endangered_by) is may_discard
