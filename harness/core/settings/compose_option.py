@@ -69,8 +69,12 @@ def list_default_files(folder: str) -> list[str]:
 
 def may_set_variable(name: str, folder: str, env_files: Sequence[str] = ()) -> bool:
     """Return whether the shell or a project's variables mention a variable. Only Compose can tell its value."""
-    files = env_files or [os.path.join(folder, ".env")]
-    return bool(os.environ.get(name)) or any(_contains(file, name.encode()) for file in files)
+    return bool(os.environ.get(name)) or is_in_env_files(name, folder, env_files)
+
+
+def is_in_env_files(name: str, folder: str, env_files: Sequence[str] = ()) -> bool:
+    """Return whether these files, or else the folder's `.env`, mention a variable."""
+    return any(_contains(file, name.encode()) for file in env_files or [os.path.join(folder, ".env")])
 
 
 def has_project(folder: str) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.clusters.docker.compose.model import escape_dollars, unescape_dollars
-from splitbrain.harness.core.settings.compose_option import DEFAULT_FILES, find_override_file, may_set_variable
+from splitbrain.harness.core.settings.compose_option import DEFAULT_FILES, find_override_file, is_in_env_files
 from splitbrain.harness.run.overrides.documents import read_documents
 from splitbrain.harness.run.overrides.project import Project
 
@@ -69,7 +69,8 @@ def _would_find_override(project: Project) -> bool:
     first = source.files[0]
     if project.has_listed_files or source.project_directory or len(source.files) > 1 or find_override_file(first):
         return False
-    is_selected = any(may_set_variable("COMPOSE_FILE", folder, source.env_files) for folder in (os.curdir, source.folder))
+    # The owner's shell is asked by the step. Here, a copy that is still up has put its own COMPOSE_FILE into the environment.
+    is_selected = any(is_in_env_files("COMPOSE_FILE", folder, source.env_files) for folder in (os.curdir, source.folder))
     return os.path.basename(first) in DEFAULT_FILES and not is_selected
 
 
@@ -96,20 +97,25 @@ def list_adoption_commands(project: Project, habit: Habit, override: Path) -> li
 
 
 def _format_refusal(project: Project, habit: Habit) -> str:
-    """Return the command that tells the owner how to get the fix into a file that exists."""
-    home, compose = shlex.quote(habit.home), project.compose
-    if compose.is_legacy or () < compose.version < MERGES_DOCUMENTS:  # a build without a version is a recent one
-        advice = _format_line(f"Merge its `services`, `volumes` and `configs` into {habit.home}, and repeat the steps. They are in ", "")
-    else:
-        command = _format_line(f"  {{ echo; echo ---; {PRINT_SETTINGS} '", f"'; }} >> {home}")
-        advice = f"echo {shlex.quote(f'Add it to the end of {habit.home} with this command, and repeat the steps:')}; {command}"
+    """Return the command that tells the owner why the steps end, and how to go on."""
+    advice = f"if [ -e {shlex.quote(habit.home)} ]; then {_format_advice(project, habit.home)}; fi"
+    if habit.finds_override:
+        advice = f'if [ -n "$COMPOSE_FILE" ]; then {_format_advice(project, habit.files[-1])}; el{advice}'
     lines = [
         "echo 'Nothing was changed, since that command lacks the fix, and the steps change none of your files.'",
-        f"if [ -e {home} ]; then {advice}; fi",
+        advice,
         "echo 'If your files have changed in other ways since the run, run Splitbrain again.'",
         "echo 'If you start the project with another command, put that into the first line of the steps.'",
     ]
     return "; ".join(lines)
+
+
+def _format_advice(project: Project, file: str) -> str:
+    """Return the command that tells the owner how to get the fix into a file that exists."""
+    if project.compose.is_legacy or () < project.compose.version < MERGES_DOCUMENTS:  # a build without a version is a recent one
+        return _format_line(f"Merge its `services`, `volumes` and `configs` into {file}, and repeat the steps. They are in ", "")
+    command = _format_line(f"  {{ echo; echo ---; {PRINT_SETTINGS} '", f"'; }} >> {shlex.quote(file)}")
+    return f"echo {shlex.quote(f'Add it to the end of {file} with this command, and repeat the steps:')}; {command}"
 
 
 def _format_line(before: str, after: str) -> str:

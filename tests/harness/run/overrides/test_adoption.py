@@ -107,6 +107,17 @@ def test_any_other_project_is_left_alone_until_its_owner_has_added_the_fix(compo
     assert "full_page_writes=on" in service["command"] and service["labels"] == {"owner": "us"}
 
 
+@pytest.mark.parametrize("is_in_owners_shell", [False, True])
+def test_the_variable_of_the_owners_shell_counts_and_not_that_of_a_copy(compose, monkeypatch, is_in_owners_shell):
+    with monkeypatch.context() as during_the_run:
+        during_the_run.setenv("COMPOSE_FILE", "/copy/compose.json")
+        override = write("compose.yaml")
+    if is_in_owners_shell:
+        monkeypatch.setenv("COMPOSE_FILE", "compose.yaml")
+    (follow_advice if is_in_owners_shell else follow)(override)
+    assert "full_page_writes=on" in resolve()["command"]
+
+
 @pytest.mark.parametrize("compose", ["legacy"], indirect=True)
 def test_compose_1_needs_the_fix_merged_into_the_file(compose):
     write_compose(Path(), LABELLED, "docker-compose.override.yml")
