@@ -156,7 +156,7 @@ def _explain_failed_control(request: Request) -> str:
     try:
         with hide_progress(), open_system(unchanged) as facts:
             for service in list_services(unchanged, facts):
-                if service.name in {name for name, _ in request.only_rows}:
+                if service.name in {name for name, _ in request.only_rows or ()}:
                     decide_when_healthy(service)
     except SplitbrainError as error:
         return f"a copy without the fixes does not start either: {mask(error.seen)}"

@@ -69,6 +69,9 @@ def isolate_model(
         notes.append(f"the project's jobs do not run in the copy: {', '.join(jobs)}")
     _check_sections(model)
     remove_locks(model)
+    for volume in model["volumes"].values():  # the files do not say that an external one stands for a folder
+        if volume.get("external") and volume["name"] in original.bound_volumes:
+            volume["driver_opts"] = original.bound_volumes[volume["name"]]
     projects = tuple(dict.fromkeys([project, *(each.project for each in original.namesakes)]))
     names = tuple(dict.fromkeys([*_list_original_names(project, model), *original.objects]))
     blueprint = Blueprint(copy_id, model, names, notes=[*notes, *original.notes], original_projects=projects, original_ports=original.ports)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.compose.model import Model
-from splitbrain.harness.clusters.docker.copies.isolation.binds import list_binds
+from splitbrain.harness.clusters.docker.compose.model import Model, escape_dollars
+from splitbrain.harness.clusters.docker.copies.isolation.binds import get_volume_folder, list_binds
 from splitbrain.harness.clusters.docker.copies.isolation.networks import Namesake, count_replicas
 from splitbrain.harness.clusters.docker.engine.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.engine.host_paths import find_host_path
@@ -36,6 +36,7 @@ class OriginalSurvey:
     others     all further names and ids of running containers and of projects' objects, such as an original's from another checkout
     notes      how a running original was started otherwise than the copy
     is_started_from_files  Compose has made a container from all of these files, and not only from some, or under their name
+    bound_volumes  the name of each of the Engine's volumes that stands for a folder -> its `driver_opts`
     """
 
     namesakes: Sequence[Namesake] = ()
@@ -47,12 +48,14 @@ class OriginalSurvey:
     others: Sequence[str] = ()
     notes: Sequence[str] = ()
     is_started_from_files: bool = False
+    bound_volumes: Mapping[str, Model] = field(default_factory=dict)
 
 
 def survey_original(engine: Engine, model: Model, source: CopySource) -> OriginalSurvey:
     """Find the original of a resolved project, whether it runs or is stopped. Docker's exceptions propagate."""
     existing, networks = engine.api.containers(all=True), engine.api.networks()
-    resources = [*(engine.api.volumes()["Volumes"] or ()), *networks]
+    volumes = engine.api.volumes()["Volumes"] or ()
+    resources = [*volumes, *networks]
     projects = {model["name"], *(_get_label(each, PROJECT) for each in existing if _is_started_from(each, source))}
     containers = [each for each in existing if _get_label(each, PROJECT) in projects]
     replicas = [each for each in containers if _get_label(each, ONEOFF) == "False"]
@@ -77,7 +80,15 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
         others=sorted(set(others) - set(objects)),
         notes=list(dict.fromkeys(_describe_differences(replicas, model, source))),
         is_started_from_files=any(_has_all_files(each, source) for each in replicas),
+        bound_volumes=dict(_list_bound_volumes(volumes)),
     )
+
+
+def _list_bound_volumes(volumes: Sequence[Listed]) -> Iterator[tuple[str, Model]]:
+    for volume in volumes:
+        options = {key: escape_dollars(value) for key, value in (volume.get("Options") or {}).items()}
+        if folder := get_volume_folder({"driver": volume.get("Driver"), "driver_opts": options}):
+            yield volume["Name"], options | {"device": escape_dollars(folder)}
 
 
 def _list_writable_paths(container: Listed, declared: Sequence[str]) -> list[str]:

@@ -2,10 +2,13 @@
 
 import itertools
 import posixpath
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.isolation.binds import STAGE
+from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
+from splitbrain.harness.core.protocols.copies import CopySource
 from tests.harness.clusters.docker.copies.isolated import isolate
 
 KINDS = list(itertools.product(("bind", "volume"), repeat=2))
@@ -70,6 +73,15 @@ def test_a_link_out_of_a_copied_folder_leads_to_the_copy_of_its_target(shop):
     blueprint = isolate_mounts(shop, *(("bind", path, "rw") for path in ("other", "other/exit", "state")))
     assert locate(blueprint, "s1") == locate(blueprint, "s2")
     assert sorted(blueprint.seeds.values()) == [f"{shop}/other", f"{shop}/state"]
+
+
+def test_an_external_volume_leads_to_the_copy_of_the_folder_that_the_engine_has_for_it(shop):
+    made = {"Name": "ours", "Driver": "local", "Options": {"type": "none", "o": "bind", "device": f"{shop}/link"}}
+    engine = Mock(**{"api.containers.return_value": [], "api.networks.return_value": [], "api.volumes.return_value": {"Volumes": [made]}})
+    original = survey_original(engine, {"name": "shop", "services": {}}, CopySource(("/shop/compose.yaml",)))
+    services = {"s0": {"volumes": [f"{shop}/state:/data:rw"]}, "s1": {"volumes": ["state:/data:rw"]}}
+    blueprint = isolate(services, original=original, volumes={"state": {"external": True, "name": "ours"}})
+    assert locate(blueprint, "s0") == locate(blueprint, "s1")
 
 
 def test_only_the_mount_that_was_a_volume_is_filled_from_its_image(shop):
