@@ -231,7 +231,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         replay = Replay(Path(target))
         plan = replay.plan
         plan.schedule, plan.nemesis = "", plan.nemesis or ["default"]
-        plan.set_up = plan_options.get("set_up") or plan.set_up  # it is stored without its passwords
+        plan.set_up = plan_options.get("set_up") or plan.set_up  # another machine cannot open the stored one
         apply_options(plan, plan_options, only=set(LIMITS).intersection(options.explicit))
         replay.confirm(options.allow_code)
     else:
@@ -269,7 +269,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> Plan:
         # A search of an earlier release continues as it began.
         plan = msgspec.structs.replace(plan, frequent_snapshots=stored.frequent_snapshots, crash_places=stored.crash_places)
         plan = msgspec.structs.replace(plan, load_style=stored.load_style)  # a search goes on with the load that it began with
-        if stored.set_up == mask_command(plan.set_up):
+        if stored.copy_source.set_up in (given := plan.copy_source.set_up, mask_command(given)):  # an earlier release did not seal it
             stored.set_up = plan.set_up
         if plan.attach:  # the clients are fitted to the connections that are free now
             stored.concurrency = plan.concurrency

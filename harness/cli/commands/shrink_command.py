@@ -81,7 +81,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
     schedule = case.plan.schedule
     case = case._replace(plan=replace(case.plan, schedule="", round_limit=0.0))  # each case brings its own, and its time limit
-    if options.set_up:  # it is stored without its passwords
+    if options.set_up:  # another machine cannot open the stored one
         case = case._replace(plan=replace(case.plan, set_up=options.set_up))
         check_attach(case.plan)
     if by_url := bool(case.plan.urls):

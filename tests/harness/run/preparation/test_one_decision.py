@@ -299,6 +299,16 @@ def test_a_search_stores_its_set_up_without_the_passwords_that_its_copy_has_show
     prepare("search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2")  # it is the same search
 
 
+@pytest.mark.costly
+def test_a_search_goes_on_whose_set_up_an_earlier_release_has_stored(project, monkeypatch):
+    words = ["search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2"]
+    with monkeypatch.context() as earlier:
+        earlier.setattr("splitbrain.harness.store.provenance.seal_set_up", lambda _: "./seed ***masked***")
+        prepare(*words)
+    prepare(*words)
+    assert read_plan(Path("store/search-mine/plan.toml")).set_up == "./seed ***masked***"
+
+
 def test_a_search_on_copies_names_the_nodes_that_would_not_come_back(project, capsys):
     project.seen["n1"] = replace(project.seen["n1"], no_restart="its data is in a tmpfs")
     prepare("search", *PLACES["copy"], "--jobs", "1")
