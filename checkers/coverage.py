@@ -354,7 +354,7 @@ def _explain_no_effect(faults: dict[str, dict[str, Any]]) -> Reason:
     detail = format_exclusions((kind, facts["why"]) for kind, facts in faults.items())
     if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:
         hint = f"test a copy without valuable data, or accept the risk by naming a fault: --nemesis {withheld[0]}"
-        return Reason(NOT_TESTED, "no fault was injected, because those that were chosen could destroy existing data", detail, hint)
+        return Reason(NOT_TESTED, "no fault was injected, because those that were chosen are not safe without your consent", detail, hint)
     return Reason(NOT_TESTED, f"none of the requested faults ({', '.join(faults)}) can be injected here", detail)
 
 

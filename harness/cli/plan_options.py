@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
+import os
 import random
 from collections.abc import Mapping
 from pathlib import Path
@@ -24,6 +26,7 @@ from splitbrain.harness.core.settings.durations import check_limits
 from splitbrain.harness.core.settings.registry import check_consistency, find
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, check_attach, locate_files
+from splitbrain.harness.store.toml_file import load_toml
 
 
 def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
@@ -37,8 +40,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     apply_options(plan, options, only=to_apply)
     if "apply" in explicit and not plan.apply:  # an unset variable must not test the unchanged project
         raise UsageError("--apply is empty", way_out="give a Compose override: --apply fix.yaml")
-    if "nemesis" in explicit and not plan.nemesis and plan.attach:  # nor let it pass without any fault
-        raise UsageError("--nemesis is empty", way_out=f"name its faults, or write --nemesis {defaults.NO_FAULTS}")
+    if plan.attach:
+        _refuse_empty_faults(plan, explicit, is_replay=replay is not None)
     if replay is not None and not replay.names_nemesis and _leaves_faults_open(plan):
         plan.nemesis = ["default"]
     if replay is not None and to_apply & {"nemesis", "schedule"} == {"schedule"}:
@@ -92,6 +95,19 @@ def _drop_stored_copy(plan: Plan, given: set[str]) -> None:
     """Let the plan of a run on a copy attach to a running project instead. What the user has just given stays, to be refused."""
     for name in COPY_OPTIONS.intersection(STORED_FIELDS) - given:
         setattr(plan, name, getattr(Plan(""), name))
+
+
+def _refuse_empty_faults(plan: Plan, explicit: set[str], is_replay: bool) -> None:
+    """Raise UsageError if an unset variable or an empty file would let the user's system pass without any fault."""
+    hint = f"name some faults, or write --nemesis {defaults.NO_FAULTS}"
+    for name, value in {"nemesis": plan.nemesis, "schedule": plan.schedule}.items():
+        if name in explicit and not value:
+            raise UsageError(f"--{name} is empty", way_out=hint)
+    if not is_replay and os.path.isfile(plan.schedule):
+        with contextlib.suppress(OSError, ValueError):  # the run reports a mistake in the file
+            tables = load_toml(Path(plan.schedule))
+            if tables.get("line") == [] and tables.keys().isdisjoint({"mix", "episode", "record"}):
+                raise UsageError(f"{plan.schedule} has no fault", way_out=hint)
 
 
 def _leaves_faults_open(plan: Plan) -> bool:

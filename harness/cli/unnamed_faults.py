@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path
 
 from splitbrain.harness.core.errors import UnnamedFaultsError, UsageError
 from splitbrain.harness.core.secrets.masking import mask_distinctive, mask_option
+from splitbrain.harness.core.settings.client_arguments import ARGUMENTS, seal_arguments, seal_client_command
 from splitbrain.harness.core.settings.defaults import ALLOW_FAULTS
 
 SELECTING_OPTIONS = ("--compose", "--containers", "--label", "--service")  # each takes a value
@@ -15,9 +19,9 @@ COMMANDS_WITH_COPIES = ("run", "search")
 
 def format_refusal(error: UnnamedFaultsError, arguments: Sequence[str]) -> str:
     """Return the error's text, with commands made from the arguments that the user has typed."""
-    # What follows `--` is the command of a recording.
+    # What follows `--` is the command of a recording, in which any word may be a secret.
     end = arguments.index("--") if "--" in arguments else len(arguments)
-    own, rest = arguments[:end], arguments[end:]
+    own, rest = arguments[:end], ["--", "COMMAND"] if arguments[end:] else []
     lines = [str(UsageError(error.seen, error.left))]
     if error.copy_options:
         start = _drop_selection(own) if own[0] in COMMANDS_WITH_COPIES else ["run"]
@@ -42,5 +46,16 @@ def _drop_selection(arguments: Sequence[str]) -> list[str]:
 
 
 def _format_command(arguments: Sequence[str]) -> str:
-    masked = [mask_option(mask_distinctive(word)) for word in arguments]
-    return f"  {shlex.join(['splitbrain', *masked])}"
+    words = [_hide_secrets(word, before) for before, word in pairwise(["", *arguments])]
+    return f"  {shlex.join(['splitbrain', *words])}"
+
+
+def _hide_secrets(word: str, before: str) -> str:
+    """Return an argument without its secrets. Those of a client program are sealed, so the command still works."""
+    if before == "--client":
+        return seal_client_command(word)
+    if match := re.fullmatch("(--client=)(.*)", word, re.DOTALL):
+        return match[1] + seal_client_command(match[2])
+    if match := re.fullmatch(f"((?:-o|--option=)?{ARGUMENTS}=)(.*)", word, re.DOTALL):
+        return match[1] + seal_arguments(match[2], Path())
+    return str(mask_option(mask_distinctive(word)))

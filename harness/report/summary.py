@@ -487,7 +487,7 @@ def _describe_existing_data(results: Results) -> Iterator[tuple[str, str]]:
     """Yield the parts about faults that could destroy an attached system's data: those that were left out, and those that were not."""
     faults = results.coverage.get("faults") or {}
     if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:
-        yield "left out", f"{', '.join(withheld)}, to protect existing data; --details says why"
+        yield "left out", f"{', '.join(withheld)}, to protect the running system; --details says why"
         yield COPY_LABEL, results.tested.get("copy_command", "")
     if injected := [(kind, facts["danger"]) for kind, facts in faults.items() if facts.get("danger") and facts["asked"]]:
         yield "your data", f"may have been harmed by {format_exclusions(injected)}"

@@ -140,6 +140,7 @@ class _Orchestrator:
             caps=Caps(plan.max_connections, plan.max_traffic, plan.admission.connections),
             via=plan.via,
             application=setup.application,
+            last_run_ended=plan.admission.last_run_ended,
         )
         self.tries_tracing = OPTIONAL_POINT_EFFECT in spec.needs
         self.cluster = setup.cluster(spec)

@@ -40,6 +40,7 @@ class Admission(msgspec.Struct, frozen=True):
     hosts               how the system of a copy lies on the hosts that its files name
     untraced            how a start under the tracer has failed, so that this run does without it
     has_chores          the servers are to do their background work once, before the load
+    last_run_ended      the Unix time at which an assessment's previous run on this system ended, or 0. No fault explains a later restart
     """
 
     inspected: bool = False
@@ -67,3 +68,4 @@ class Admission(msgspec.Struct, frozen=True):
     proxies: tuple[ProxyContainer, ...] = ()
     hosts: HostLayout = HostLayout()
     allow_faults: tuple[str, ...] = ()
+    last_run_ended: float = 0.0

@@ -340,6 +340,7 @@ class TrialLog(msgspec.Struct):
     uses       how the application reads the tables that change
     data       the user's patterns of tables and columns in which every difference counts
     on_copy    the run was on a disposable copy
+    is_attached  it was on a running application, so it must leave no container broken; false in the logs of earlier releases
     """
 
     source: str
@@ -364,6 +365,7 @@ class TrialLog(msgspec.Struct):
     uses: list[TableUse] = []
     data: list[str] = []
     on_copy: bool = False
+    is_attached: bool = False
 
 
 def format_destination(host: str, port: int) -> str:

@@ -69,7 +69,9 @@ class ScenarioRun:
         self._plan = plan
         self._settings = settings
         self.quiet = quiet
-        self._log = TrialLog(suite.source, _list_attach_options(plan), only=settings.only, on_copy=not plan.is_borrowed)
+        self._log = TrialLog(
+            suite.source, _list_attach_options(plan), only=settings.only, on_copy=not plan.is_borrowed, is_attached=plan.is_borrowed
+        )
         source = Path(suite.source)
         self._text = normalize_text(source, source.read_bytes()).decode() if source.is_file() else ""
         self._secrets = get_registered_secrets()
@@ -211,7 +213,7 @@ def confirm_running_application(
     ]
     if suite.allow:
         risks.append(f"each request is sent many times, and what it sends to {', '.join(suite.allow)} cannot be undone")
-    ask_about_real_effects(risks, suggest_copy())
+    ask_about_real_effects(risks, suggest_copy(), [CRASH_FAULT])
 
 
 def _list_attach_options(plan: Plan) -> list[str]:

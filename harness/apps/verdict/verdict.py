@@ -25,6 +25,7 @@ from splitbrain.harness.apps.verdict.gaps import describe_guess, list_gaps, list
 from splitbrain.harness.apps.verdict.judge import SEEN
 from splitbrain.harness.apps.verdict.replayed import SERVER_ERROR, remove_symptom
 from splitbrain.harness.apps.verdict.scope import list_options
+from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
 from splitbrain.harness.core.verdicts import rulings
 from splitbrain.harness.core.verdicts.rulings import Doubt, Scope, decide
 from splitbrain.harness.core.verdicts.verdict import SCHEMA_VERSION, Anomaly, Reason
@@ -133,6 +134,9 @@ def _list_rulings(
         yield rulings.Finding(CHECKER, Reason(code, _describe_warning(finding)), kind=str(number))
         if doubt is not None:
             yield Doubt(CHECKER, doubt, voids=(Scope(CHECKER, code, kind=str(number)),))
+    if log.is_attached and log.broken_containers:
+        problems = "; ".join(f"{name} {problem}" for name, problem in log.broken_containers.items())
+        yield Doubt(CHECKER, Reason(LEFT_BROKEN, f"{', '.join(log.broken_containers)} worked before the run, but not after it", problems))
     for gap in recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings):
         yield Doubt(CHECKER, gap)
 

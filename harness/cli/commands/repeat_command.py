@@ -170,7 +170,7 @@ def _count(end: RunEnd, symptom: Symptom, series: Series, undecided: list[Undeci
     series.unknown += 1
     reason = results.reason if results is not None else end.error.splitlines()[0] if end.error else "it has no verdict"
     if missing:
-        reason = f"{', '.join(missing)} of the original run had to be left out, to protect existing data"
+        reason = f"{', '.join(missing)} of the original run had to be left out, to protect the running system"
     undecided.append(Undecided(reason, str(end.folder)))
     return f"unknown: {reason}"
 

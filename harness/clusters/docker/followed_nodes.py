@@ -146,7 +146,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         self._health = await asyncio.to_thread(ProjectHealth, engine, [node.label for node in self.nodes])
         if self.spec.attach.is_borrowed:
             self._restart_watch = RestartWatch(engine, self.run_id, self._health.before, self._is_in_command, self._emit_threadsafe)
-            await asyncio.to_thread(self._restart_watch.start)
+            await asyncio.to_thread(self._restart_watch.start, self.spec.last_run_ended)
 
     def _is_in_command(self) -> bool:
         return self._roster is not None and self._roster.is_in_command

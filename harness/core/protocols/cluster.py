@@ -131,6 +131,7 @@ class ClusterSpec(NamedTuple):
     caps: Caps = Caps()
     via: str = ""  # SERVICE[:PORT] of the entry point for the load
     application: Target | None = None  # in front of `target`; it is then the entry point
+    last_run_ended: float = 0.0  # as in `Admission`
 
 
 class Status(NamedTuple):

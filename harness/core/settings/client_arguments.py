@@ -32,6 +32,12 @@ def seal_arguments(text: str, folder: Path) -> str:
     return shlex.join(_seal_word(word, folder) for word in _split(text))
 
 
+def seal_client_command(text: str) -> str:
+    """Return a value of --client with the values of its arguments sealed, so that it can be printed and still works."""
+    words = [text] if os.path.exists(text) else _split(text)
+    return shlex.join([words[0], *(_seal_word(word, Path()) for word in words[1:])]) if len(words) > 1 else text
+
+
 def _seal_word(word: str, folder: Path) -> str:
     name = match[0] if (match := OPTION_NAME.match(word)) else ""
     value = word.removeprefix(name)

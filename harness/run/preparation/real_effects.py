@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.survey.admission import is_agreed, print_notices
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.settings.defaults import ALLOW_FAULTS
 from splitbrain.harness.store.plan import Plan
 
 OPTION = "--yes-outside"
@@ -53,8 +54,11 @@ def suggest_copy(plan: Plan, other_options: Sequence[str] = ()) -> str:
     return f"test a disposable copy: `{shlex.join(['splitbrain', 'run', target, *find_original(plan).copy_options, *other_options])}`"
 
 
-def ask_about_real_effects(risks: Sequence[str], copy_hint: str) -> None:
-    """Print the risks of a run on a running application. Raise UsageError unless a user at a terminal accepts them."""
+def ask_about_real_effects(risks: Sequence[str], copy_hint: str, faults: Sequence[str] = ()) -> None:
+    """Print the risks of a run on a running application. Raise UsageError unless a user at a terminal accepts them, and these faults."""
     print_notices(["this is a running application, not a copy:", *(f"  {risk}" for risk in risks)])
-    if not is_agreed("Accept that it may send real mail or payments?"):
-        raise UsageError(PROBLEM, NOTHING_SENT, "; or, ".join(filter(None, [copy_hint, CONSENT_HINT])))
+    question, hint = "Accept that it may send real mail or payments", CONSENT_HINT
+    if faults:
+        question, hint = f"{question}, and inject {', '.join(faults)}", f"{hint} {ALLOW_FAULTS} {','.join(faults)}"
+    if not is_agreed(f"{question}?"):
+        raise UsageError(PROBLEM, NOTHING_SENT, "; or, ".join(filter(None, [copy_hint, hint])))

@@ -13,6 +13,7 @@ from splitbrain.harness.core.decisions.behind import select_own_options
 from splitbrain.harness.core.decisions.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.secrets.masking import mask_option
 from splitbrain.harness.core.settings import defaults
+from splitbrain.harness.core.settings.client_arguments import seal_client_command
 from splitbrain.harness.run.planning.default_load import choose_loss_workload
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.survey import (
@@ -48,6 +49,8 @@ def list_other_options(options: Mapping[str, Any], explicit: set[str]) -> list[s
         for each in value if isinstance(value, list | tuple) else [value]:
             if each is True:
                 words.append(flag)
+            elif flag == "--client":
+                words += [flag, seal_client_command(each)]
             elif flag == "-w":  # some secrets are recognized only at the start of a value
                 key, separator, text = each.partition("=")
                 words += [flag, key + separator + mask_option(text)]

@@ -9,7 +9,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.failures import catalog
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.experiments.assessment import episodes, wishes
+from splitbrain.harness.experiments.assessment import episodes
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import (
     BROKEN,
@@ -83,9 +83,8 @@ def test_a_single_server_of_a_built_in_system_gets_them_only_by_name(project, si
 
 
 @pytest.mark.costly
-def test_a_single_server_with_a_target_of_the_user_gets_them(project, single_server, monkeypatch):
+def test_a_single_server_with_a_target_of_the_user_gets_them(project, single_server):
     Path("own.py").write_text("from splitbrain.targets.etcd import Etcd\n\nclass Own(Etcd):\n    name = 'own'\n")
-    monkeypatch.setattr(wishes, "implies_default_faults", lambda *_: True)  # as for a system file
     assert main(["run", "own.py:Own", *COPY]) == 0
     assert list_played(project)[-1] == "default"
 

@@ -12,9 +12,11 @@ from splitbrain import Survey
 from splitbrain.harness.cli.commands.assess_command import prepare_assessment_or_run
 from splitbrain.harness.cli.commands.run_command import _make_request
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.cli.unnamed_faults import format_refusal
 from splitbrain.harness.clusters.survey import admission
 from splitbrain.harness.core.errors import UnnamedFaultsError, UsageError
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS
+from splitbrain.harness.core.settings.sealing import SEAL, unseal
 from splitbrain.harness.experiments import batch, single_run
 from splitbrain.harness.experiments.assessment.parts import set_up_episodes, set_up_row
 from splitbrain.harness.experiments.assessment.playing import Assessment
@@ -196,6 +198,16 @@ def test_the_refusal_shows_a_command_for_a_copy_and_one_that_works_here(project,
     assert {"kill", "partition"} <= project.injected
 
 
+@pytest.mark.parametrize(
+    "client", [["--client", "python3 c.py -p MadeUp9"], ["--client=python3 c.py -p MadeUp9"], ["-o", "args=-p MadeUp9"]]
+)
+@pytest.mark.promise(name="masked")
+def test_the_refusal_seals_the_arguments_of_a_client(client):
+    text = format_refusal(UnnamedFaultsError("refused", "", ["kill"], ["--compose", "FILE"]), ["run", *client, "--", "test", "MadeUp9"])
+    sealed = SEAL.findall(text)
+    assert "MadeUp9" not in text and sealed and {unseal(match[0]) for match in SEAL.finditer(text)} >= {"MadeUp9"}
+
+
 def test_an_unknown_fault_cannot_be_allowed(project):
     with pytest.raises(UsageError, match="'all'"):
         project.run(allow_faults=["all"])
@@ -206,6 +218,10 @@ def test_a_run_on_containers_is_without_faults_only_on_request(project):
     for nemesis in ([""], [","]):
         with pytest.raises(UsageError, match="--nemesis"):
             project.run(nemesis=nemesis)
+    with pytest.raises(UsageError, match="--schedule"):
+        project.run(schedule="")
+    with pytest.raises(UsageError, match="has no fault"):
+        project.run_schedule(line=[])
     project.run(nemesis=["none"])
     assert not project.injected
     ways.replay(project, project.store_run())

@@ -297,7 +297,8 @@ def test_faults_on_other_services_are_counted_apart(on_target, valid, line):
     assert results.valid == valid and line in " ".join(format_verdict(results).split())
 
 
-def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch):
+def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
     plans = []
     monkeypatch.setattr(run_command, "run_and_report", lambda plan, *rest: plans.append((plan, rest[:-2])) or 0)  # no decision or copy
     typed = "--seed 7 --rate 50 --concurrency 4 --op-timeout 3 --healthy 0 --final-wait 30 -w reads=0.1 -w removes=0.2 --interval 3"
