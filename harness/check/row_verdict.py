@@ -82,9 +82,11 @@ def rule_on_cache(played: Try) -> Iterator[Ruling]:
 
 
 def rule_on_health(played: Try) -> Iterator[Ruling]:
-    """The system must be healthy after the run. If two primaries remain, that finding says it already."""
-    if played.part.unhealthy and not played.part.set_aside and not _has_found(played.results, TWO_PRIMARIES):
-        yield Doubt("health", Reason(UNHEALTHY, played.part.unhealthy))
+    """The system must be healthy after the run. That two primaries remain is a finding already, which the user may accept."""
+    part = played.part
+    problem = part.other_trouble if _has_found(played.results, TWO_PRIMARIES) else part.unhealthy
+    if problem and not part.set_aside:
+        yield Doubt("health", Reason(UNHEALTHY, problem))
 
 
 def rule_on_steps(played: Try) -> Iterator[Ruling]:

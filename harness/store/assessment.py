@@ -55,6 +55,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     is_missing    it applies to the system and was allowed, but has no verdict; the assessment then cannot be valid
     obstacle      what has kept it from being played although it applies: the machine, or a guard of a running project
     unhealthy     what was still wrong with the system after its run; its row then cannot be valid
+    other_trouble  if two primaries remained, which is a finding of its own: what was wrong besides that
     steps         the fault of each step, if the failure has several
     set_aside     for a first try, and for its row if no second try began: why the row was to be played again
     was_overloaded  for a first try: the machine was overloaded during it
@@ -71,6 +72,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     obstacle: Obstacle = ""
     set_aside: str = ""
     was_overloaded: bool = False
+    other_trouble: str = ""
 
     @property
     def awaits_replay(self) -> bool:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.decisions.retries import format_retry_hint
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
-from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, SPLIT_TROUBLE, Survey
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.records.coordination import Coordination
@@ -327,8 +327,7 @@ def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], prim
     """Return why the system is already broken, or "" if it is healthy."""
     if not primaries:
         return "no node is the primary"
-    if len(primaries) > 1:
-        return f"{display_names(primaries)} each claim to be the primary of the same cluster"
+    problems = [f"{display_names(primaries)} {SPLIT_TROUBLE}"] if len(primaries) > 1 else []
     if not_replicating := [node for node in nodes if states[node.name].follows and states[node.name].receives is False]:
-        return f"{display_as_subject(not_replicating)} not replicating from the primary"
-    return ""
+        problems.append(f"{display_as_subject(not_replicating)} not replicating from the primary")
+    return "; ".join(problems)

@@ -19,6 +19,7 @@ from splitbrain.harness.core.util.emulators import strip_emulator
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, expand_variables, split_script
 
 DEFAULT_FAULTS = ("partition", "pause", "kill")  # what a survey usually suggests
+SPLIT_TROUBLE = "each claim to be the primary of the same cluster"  # how a survey's `trouble` ends if nothing else is wrong
 RECENT_START_S = 300.0  # a server that has been silent for longer since its start is not waited for
 
 

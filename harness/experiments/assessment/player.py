@@ -17,6 +17,7 @@ from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.experiments import single_run
+from splitbrain.harness.experiments.assessment.final_health import record_final_health
 from splitbrain.harness.experiments.assessment.order import list_heirs
 from splitbrain.harness.experiments.assessment.parts import (
     NOT_REACHED,
@@ -153,10 +154,9 @@ class Player:
         if has_chores:
             self._examined.add(part.service)
         self.unfit = _find_damage(results, setup)
-        # Two primaries have had a minute already. A running project still gets more, since no other row could follow otherwise.
-        is_overdue = "two-primaries" in results.broken and self._stage.is_replaceable
-        if self.unfit is None and (problem := await_health(service, is_overdue)):
-            part.unhealthy = f"{service.name} stayed unhealthy after {part.failure}: {problem}"
+        if not results.cut_short:  # also if it is unfit already, since the user may accept the finding that has made it so
+            record_final_health(part, service, results, self._stage.is_replaceable)
+        if self.unfit is None and part.unhealthy:
             self.unfit = Unfit(part.unhealthy)
         part.not_played, part.is_missing = "", False
         self._surveyed.add(service.name)

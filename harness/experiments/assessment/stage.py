@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from splitbrain.harness.core.decisions.set_ups import summarize_set_up
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.subject import UntestedService
+from splitbrain.harness.core.protocols.containers import SPLIT_TROUBLE
 from splitbrain.harness.core.protocols.copies import BrokenService, CopyDiscarded
 from splitbrain.harness.core.secrets.masking import mask
 from splitbrain.harness.core.util import clock
@@ -28,6 +31,16 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
 
 HEALTH_WAIT_S, HEALTH_POLL_S = 20.0, 1.0
+
+
+class Excuses(NamedTuple):
+    """What is known to be wrong with a service: the containers that have not recovered, and whether it has several primaries."""
+
+    broken: Collection[str] = ()
+    is_split: bool = False
+
+
+NO_EXCUSES = Excuses()
 
 
 class Stage:
@@ -128,7 +141,7 @@ def decide_when_healthy(service: Service) -> Decision:
     return service.decide()
 
 
-def await_health(service: Service, is_overdue: bool = False) -> str:
+def await_health(service: Service, is_overdue: bool = False, excuses: Excuses = NO_EXCUSES) -> str:
     """Survey a service until it is healthy and has all its nodes; only once if that `is_overdue`. Return what is still wrong, or ""."""
     before = service.system
     if before is None or not before.answered:  # each run surveys it in its own process, once it is ready
@@ -139,27 +152,29 @@ def await_health(service: Service, is_overdue: bool = False) -> str:
     deadline = clock.monotonic() + scale_limit(HEALTH_WAIT_S) + (before.failover_s or 0.0)
     while True:
         try:
-            service.adopt_survey(_survey_healthy_system(plan, before))
+            systems = inspect_selection(plan).systems
+            _check_health(systems, before, excuses)
         except SplitbrainError as error:
             if is_overdue or clock.monotonic() >= deadline:
                 return mask(service.facts.project.name_by_service(error.seen, service.facts.located))
             clock.sleep(HEALTH_POLL_S)
         else:
+            if not any(excuses):
+                service.adopt_survey(systems[0])
             return ""
 
 
-def _survey_healthy_system(plan: Plan, before: SystemReport) -> SystemReport:
-    """Return a new report on the system. Raise SplitbrainError if it is unhealthy or incomplete."""
-    systems = inspect_selection(plan).systems
-    if len(systems) != 1:
-        raise SetupError("its servers are no longer one system" if systems else "none of its servers is running")
-    (system,) = systems
-    if system.wrong:
-        raise SetupError(system.wrong.removeprefix(BROKEN_PREFIX))
-    if len(system.nodes) < len(before.nodes):
-        absent = sorted({row.name for row in before.nodes} - {row.name for row in system.nodes})
+def _check_health(systems: Sequence[SystemReport], before: SystemReport, excuses: Excuses) -> None:
+    """Raise SetupError if a new survey shows a service to be unhealthy or incomplete, for another reason than the excused ones."""
+    if not excuses.broken:  # else a target's complaint may be about those, and does not say so
+        if not systems or (len(systems) > 1 and not excuses.is_split):
+            raise SetupError("its servers are no longer one system" if systems else "none of its servers is running")
+        for system in systems:
+            if system.wrong and not (excuses.is_split and system.wrong.endswith(SPLIT_TROUBLE)):
+                raise SetupError(system.wrong.removeprefix(BROKEN_PREFIX))
+    present = {row.name for system in systems for row in system.nodes}
+    if len(present) < len(before.nodes) and (absent := sorted({row.name for row in before.nodes}.difference(present, excuses.broken))):
         raise SetupError(f"no server is running in {', '.join(absent)}")
-    return system
 
 
 def list_fixed_primaries(service: Service) -> list[str]:
