@@ -92,7 +92,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     if attached is not None and case.lines:
         case = _drop_withheld_lines(case, attached)
         if not case.lines:
-            print(f"UNKNOWN  whether {anomaly} can be reproduced: each of the run's faults was left out to protect existing data")
+            print(f"UNKNOWN  whether {anomaly} can be reproduced: each of the run's faults was left out to protect the running system")
             return EXIT_UNKNOWN
     confirmed_by_user = by_url or options.yes
     if case.plan.compose_files:
