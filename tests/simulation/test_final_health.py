@@ -14,7 +14,7 @@ SPLIT = f"n1 and n2 {SPLIT_TROUBLE}"
 
 
 def play_accepting(tmp_path, monkeypatch, store, failure, type_, change):
-    """Play a row with its finding, and any loss, accepted. `change` returns the systems that a survey after it finds, given the true one."""
+    """Play a row with its finding, and any loss, accepted. `change` turns the true system into those that a survey finds."""
 
     def inspect_selection(plan, original=stage.inspect_selection):
         report = original(plan)
