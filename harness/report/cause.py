@@ -60,7 +60,7 @@ def describe_cause(results: Results, shown: Anomaly | None = None, most: int | N
     if (at_end := _find_timed_losses(results)) is not None:
         # Later losses may follow from the first one.
         loss = min(at_end.lost, key=lambda each: each.noticed_s)
-        yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss), _describe_preceding(loss)]
+        yield "timeline", [_describe_loss(at_end, loss, results), _describe_drops(loss), _describe_preceding(loss)]
         yield CAUSE_LABEL, [*known, *_describe_losses(results, at_end, loss, most)] if results.coverage else []
         yield LOG_LABEL, _quote_logs(loss.happened, results)
         return
@@ -221,14 +221,14 @@ def _name_fault(kind: str) -> str:
     return f"a {DISPLAY_NAMES[kind]}" if kind in DISPLAY_NAMES else f"{'an' if kind[:1] in 'aeio' else 'a'} {kind} fault"
 
 
-def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
+def _describe_loss(at_end: AtEnd, loss: Loss, results: Results) -> str:
     """Describe when the lost items were acknowledged and when they went missing."""
     last_seen, missing = loss.between_s
     first, last = loss.acknowledged_s
     subject = f"{loss.count:,} of the {at_end.on_no_node:,} lost writes"
     if loss.count == at_end.on_no_node:
         subject = "the lost write" if loss.count == 1 else "both lost writes" if loss.count == 2 else f"all {loss.count:,} lost writes"
-    clients_text = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
+    clients_text = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 and results.tested.get("nodes") != 1 else ""
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     were = "was" if loss.count == 1 else "were"
     seen = f"still readable at {last_seen:.1f} s, " if loss.seen else ""
