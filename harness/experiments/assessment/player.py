@@ -88,6 +88,7 @@ class Player:
         self._note_begun, self._note_fresh_start = note_begun, note_fresh_start
         self._surveyed = set(stage.services)  # those whose last survey came after the last fault
         self._examined: set[str] = set()  # the services that have done their chores
+        self._last_run_ended = 0.0
         self.unfit: Unfit | None = None
 
     def take_back(self, unfit: Unfit | None) -> None:
@@ -144,6 +145,9 @@ class Player:
         results = self._run_part(attempt, setup, decision, quiet=True)
         if results is None:
             return
+        if setup.plan.is_borrowed and results.broken_containers:  # this counts even if its failure was not played
+            part.not_played, part.is_missing, self.unfit = "", False, _find_damage(results, setup)
+            return
         if omission := find_late_omission(design, setup.plan, results):
             self._drop_run(attempt, omission)
             return
@@ -189,10 +193,13 @@ class Player:
     def _run_part(self, attempt: Attempt, setup: Setup, decision: Decision, quiet: bool) -> Results | None:
         """Return the results of a part's run, or None if it has none."""
         part, admission = attempt.part, setup.plan.admission
-        setup = setup.revise(admission=replace(admission, warned=(*admission.warned, *attempt.warnings)))
+        setup = setup.revise(
+            admission=replace(admission, warned=(*admission.warned, *attempt.warnings), last_run_ended=self._last_run_ended)
+        )
         self._surveyed.clear()
         run = HistoryRun(setup, quiet, self._stage.request.confirmed, decision, partial(self._create_part_folder, part, setup))
         end = single_run.complete_run(run)
+        self._last_run_ended = _read_end_time(end.folder)
         attempt.warnings.update(warning.says for warning in read_events(end.folder / "events.jsonl").select(Warned))
         attempt.results = end.results
         if end.is_interrupted or end.exit_code == EXIT_INTERRUPTED:
@@ -216,6 +223,12 @@ class Player:
         omission.record(part, self._stage.request.plan)
         shutil.rmtree(self._folder / part.folder, ignore_errors=True)
         attempt.results, part.folder = None, ""
+
+
+def _read_end_time(folder: Path) -> float:
+    """Return when a run last touched its system, as Unix time; 0 if it never did. Checking it may take long after that."""
+    events = folder / "events.jsonl"
+    return events.stat().st_mtime if events.is_file() else 0.0
 
 
 def _find_damage(results: Results, setup: Setup) -> Unfit | None:
