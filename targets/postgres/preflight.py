@@ -28,6 +28,7 @@ from splitbrain.targets.postgres.connection import PostgresConnection
 from splitbrain.targets.postgres.managers import inspect_manager
 from splitbrain.targets.postgres.reach import Inspection
 from splitbrain.targets.postgres.shared_login import share_logins
+from splitbrain.targets.postgres.streaming import MAY_BE_CONNECTING, is_primary_or_streaming
 from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
 from splitbrain.targets.postgres.topology import ask, connect
 from splitbrain.targets.preflight_errors import REPLY, AccessError, login_hint, no_answer_hint
@@ -42,7 +43,8 @@ STATE_SQL = f"""select pg_is_in_recovery(), current_setting('server_version'), c
 current_setting('full_page_writes') = 'on', current_setting('synchronous_commit') <> 'off',
 ({MAY_CREATE_SCHEMA} or {MAY_CREATE_TABLES}) and current_setting('default_transaction_read_only') = 'off'"""
 SYSTEM_SQL = "select system_identifier from pg_control_system()"
-RECEIVES_SQL = "select exists (select from pg_stat_wal_receiver where pid is not null)"
+RECEIVES_SQL = f"""select case when bool_or({MAY_BE_CONNECTING}) then null else count(*) > 0 end
+from pg_stat_wal_receiver where pid is not null and status is distinct from 'connecting'"""
 RETRY_SQL = "select setting::float / 1000 from pg_settings where name = 'wal_retrieve_retry_interval'"
 # Without the role pg_read_all_settings, the data directory has no row.
 DATA_FOLDERS_SQL = """select setting || array(select pg_tablespace_location(oid) from pg_tablespace order by oid)
@@ -75,7 +77,7 @@ class ServerState(NamedTuple):
     waits        synchronous_commit is not off
     may_write    the user may create the run's schema or tables
     system       the system identifier, which a primary shares with its standbys; None if the user may not read it
-    receives     it has a WAL receiver; None if the user may not see that
+    receives     it has a WAL receiver that is connected; None if the user may not see that
     retry_s      a standby's wal_retrieve_retry_interval
     """
 
@@ -235,7 +237,11 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     try:
         async with connect(access) as connection:
-            return await _read_state(connection, has_peers=len(serving_nodes(site)) > 1)
+            state = await _read_state(connection, has_peers=len(serving_nodes(site)) > 1)
+        if state.receives is None:
+            with contextlib.suppress(Definite):  # this user may not see the receiver at all
+                return state._replace(receives=await is_primary_or_streaming(access))
+        return state
     except (Definite, Indefinite, OSError) as error:
         if refusal := explain_tls_error(node_name, error, Access(node, site, options, 0).connection_options):
             raise refusal from error
