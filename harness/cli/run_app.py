@@ -108,7 +108,7 @@ Examples:
     splitbrain run                                 # a copy of compose.yaml
     splitbrain run --max-outage 30s --max-loss 1s  # with your objectives
     splitbrain run --nemesis assess,power-cut      # only this failure
-    splitbrain run --compose shop                  # the running project shop; it asks first
+    splitbrain run --compose shop                  # the running project shop
 """
 
 

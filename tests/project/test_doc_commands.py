@@ -66,7 +66,7 @@ REASONS_NOT_TO_RUN = {
     r" --apply upgrade\.yaml$": "it needs the reader's project, and an image from a registry",
 }
 # The name of a command, as in "`splitbrain serve` shows all runs", which asks the reader to type nothing.
-COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|compose down|stop( -t \d+)?)|\./dev docs serve")
+COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|compose down|stack deploy|stop( -t \d+)?)|\./dev docs serve")
 STARTS_NODES = re.compile(r"splitbrain (run|maelstrom|matrix|pacelc|search|track|prepare|spec) |docker|--ssh-hosts|pytest|python")
 PROGRAM_PATTERNS = {"redis-server": "redis-server ", "node": r"\.js\b", "java": "splitbrain spec "}  # the commands that need each program
 MAX_RUNS_IN_CI = 2  # a page with more runs is `long`

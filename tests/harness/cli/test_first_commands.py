@@ -19,6 +19,7 @@ from splitbrain.harness.clusters.docker.engine.engine import RUN
 from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.settings.set_up_values import open_set_up
 from splitbrain.harness.run.preparation.project_selection import select_project
 from splitbrain.harness.run.preparation.run_commands import format_look_command, list_project_options
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
@@ -164,6 +165,8 @@ def test_a_shared_option_has_the_same_declaration_and_effect_in_each_command(par
         plain, plan = parse(command), parse(f"{command} {words}")
         changes = {field: getattr(plan, field) for field in Plan.__struct_fields__ if getattr(plan, field) != getattr(plain, field)}
         changes.pop("seed", None)
+        if "set_up" in changes:  # a command may seal it at once, or only when it is stored
+            changes["set_up"] = open_set_up(changes["set_up"])
         assert changes
         effects.append((parameter.opts, parameter.help, parameter.default, changes))
     assert effects[0] == effects[1] == effects[2]

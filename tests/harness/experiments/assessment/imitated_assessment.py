@@ -34,7 +34,7 @@ LIST_POSSIBLE_SCHEDULES = Setup.list_possible_schedules
 
 
 @pytest.fixture
-def project(tmp_path, monkeypatch):
+def project(tmp_path, monkeypatch, every_fault_allowed):
     """`outcomes`, `codes` and `surveys_after` say what each failure leads to. Their keys may also be (target, failure).
 
     Only the failures in `applicable` can apply, so that a new declaration changes none of these tests.

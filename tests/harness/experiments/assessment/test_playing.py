@@ -16,6 +16,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.decisions.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.failures import FAILURES
+from splitbrain.harness.core.protocols.containers import SPLIT_TROUBLE
 from splitbrain.harness.core.secrets.masking import register_secrets
 from splitbrain.harness.core.settings import defaults
 from splitbrain.harness.core.verdicts.verdict import Reason, join_reasons
@@ -77,7 +78,9 @@ def with_cache(project, monkeypatch):
         ([*COPY, "--nemesis", "default"], ["default"]),
         ([*COPY, "--time-limit", "30"], ["default"]),
         ([*COPY, "--schedule", "kill-all"], [""]),
-        (["etcd", *COPY], [""]),
+        (["etcd", *COPY], [*ROWS, "default"]),
+        (["etcd", *RUNNING], [*ROWS[:-2], "default"]),
+        (["etcd", *COPY, "--nemesis", "none"], [""]),
         ([*COPY, "--nemesis", "none"], [""]),
         (["stored.toml"], ["default"]),
     ],
@@ -188,7 +191,7 @@ def test_a_copy_that_has_kept_two_primaries_gets_no_further_time(project, monkey
     monkeypatch.setattr(stage, "HEALTH_WAIT_S", 60.0)
     monkeypatch.setattr(stage.clock, "sleep", recover)
     project.outcomes = {"primary-stop": {"valid": False, "counts": {broken: 1}, "broken": [broken]}}
-    project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="it has two primaries")}
+    project.surveys_after = {"primary-stop": HEALTHY._replace(trouble=f"n1 and n2 {SPLIT_TROUBLE}")}
     assert main(["run", *place, *ALONE]) == 1
     assert (len(pauses), project.started) == (waits, 2 - waits)
 
@@ -196,7 +199,7 @@ def test_a_copy_that_has_kept_two_primaries_gets_no_further_time(project, monkey
 @pytest.mark.costly
 def test_two_primaries_that_remain_can_be_accepted(project):
     project.outcomes = {"primary-stop": {"valid": False, "counts": {"two-primaries": 1}, "broken": ["two-primaries"]}}
-    project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="it has two primaries")}
+    project.surveys_after = {"primary-stop": HEALTHY._replace(trouble=f"n1 and n2 {SPLIT_TROUBLE}")}
     assert main(["run", *COPY, *ALONE]) == 1
     Path("accept.toml").write_text(f'accept."{read_results()["assessment"][1]["findings"][0]["name"]}" = "known"')
     assert main(["run", *COPY, *ALONE, "--accept", "accept.toml"]) == 0
@@ -485,7 +488,7 @@ def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkey
 def test_a_client_program_gets_rows_on_the_nodes_with_its_port(project, monkeypatch, words, faults):
     for node in NODES[1:]:
         project.seen[node] = Container(name=f"shop_{node}", processes=(("gunicorn",),), ports=(80,))
-    client = type("Client", (Etcd({}).client_class(),), {"status_requests": (), "program": "client"})
+    client = type("Client", (Etcd({}).client_class(),), {"status_requests": (), "program": "client", "wants_set_up": False})
     monkeypatch.setattr(Program, "client_class", lambda self: client)
     monkeypatch.setattr(facts, "survey_database", lambda plan: None)
     Path("client").touch(0o755)
