@@ -159,7 +159,8 @@ def test_what_needs_linux_says_so_and_names_the_alternative(mac, tmp_path, argum
     assert list(folder.iterdir()) == []
 
 
-def test_doctor_and_heal_work_without_docker(mac):
+def test_doctor_and_heal_work_without_docker(mac, monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # without the records of killed runs on Docker
     doctor, heal = mac.splitbrain("doctor", env={"COLUMNS": "400"}), mac.splitbrain("heal")
     assert doctor.returncode == 2 and "the local cluster needs Linux" in doctor.stdout and "start Docker Desktop" in doctor.stdout
     assert heal.returncode == 0 and "nothing is left" in heal.stdout

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.compose.model import Model
 from splitbrain.harness.clusters.docker.compose.program import Compose
-from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.compose.scratch import choose_scratch_options
 from splitbrain.harness.clusters.docker.copies.project.resolve import NOTES, resolve_model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -45,7 +45,7 @@ def refuse_unexported_variables(compose: Compose, source: CopySource) -> None:
 
 def _needs_env_file(compose: Compose, source: CopySource) -> bool:
     with_file = resolve_model(compose, source)
-    with tempfile.NamedTemporaryFile("w", suffix=".env", dir=choose_scratch_folder()) as stand_in:
+    with tempfile.NamedTemporaryFile("w", suffix=".env", **choose_scratch_options()) as stand_in:
         stand_in.write(f"COMPOSE_PROJECT_NAME={with_file['name']}\n")  # a stack gets its name from the command that deploys it
         stand_in.flush()
         try:
