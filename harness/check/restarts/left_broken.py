@@ -23,9 +23,9 @@ def _explain_restarts(events: Events) -> Iterator[Reason]:
     if restarts := events.select(RestartedUnasked):
         names = [event.container for event in restarts]
         headline = f"{', '.join(names)} restarted, although no fault had stopped it"
-        detail = "; ".join(f"{event.container} {event.problem} at {event.time / 1e9:.1f} s" for event in restarts)
+        detail = f"that was seen at {restarts[0].time / 1e9:.1f} s, and no further fault was injected"
         hint = f"check your data, since the start-up code of {names[0]} has run again, and read its log; to risk nothing, test a copy"
-        yield Reason(RESTARTED_UNASKED, headline, f"{detail}, and no further fault was injected", hint)
+        yield Reason(RESTARTED_UNASKED, headline, detail, hint)
 
 
 def _explain_broken(events: Events) -> Iterator[Reason]:

@@ -11,6 +11,7 @@ from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.check.timeline.sequences import list_sequels
 from splitbrain.harness.core.decisions.system_files import list_workloads
 from splitbrain.harness.core.failures.declaration import Design, Failure
+from splitbrain.harness.core.nemesis.fault_gate import NOT_ALLOWED
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.protocols.copies import NO_VOLUME
 from splitbrain.harness.core.records.row_events import ROW_LOAD
@@ -56,8 +57,8 @@ def list_row(request: Request, service: str, failure: Failure, decision: Decisio
     design = setup.design_failure()
     row, unwanted = Part(service, failure.name, design.says), explain_unwanted_row(request, service, failure)
     omission = find_omission(failure, setup)
-    if unwanted:
-        return replace(row, not_played=omission.why if omission else unwanted)
+    if unwanted:  # consent alone would not bring such a row
+        return replace(row, not_played=omission.why if omission and omission.why != NOT_ALLOWED else unwanted)
     if omission := omission or _find_lack_of_disks(design, setup.plan, decision.system):
         omission.record(row, request.plan)
         return row

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, find_main_cost
 from splitbrain.harness.check.assessment_rules import lacks_only_time
+from splitbrain.harness.check.restarts.left_broken import RESTARTED_UNASKED
 from splitbrain.harness.check.row_verdict import UNHEALTHY
 from splitbrain.harness.core.failures import get_expectation, list_failure_names
 from splitbrain.harness.core.failures.declaration import Expectation
@@ -194,6 +195,8 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
     if row.stays_down:
         return STAYS_DOWN
     outage = cost.writes
+    if not outage.ended and any(reason.code == RESTARTED_UNASKED for reason in own.list_reasons()):  # the load ended with the faults
+        return NOT_TIMED
     if not outage.down_s and has_two_primaries(row):  # "0 s" would look like the best of outcomes
         return "split brain"
     if not outage.down_s and row.lost:
