@@ -68,12 +68,14 @@ def test_a_run_without_a_target_and_its_equivalent_command_play_the_episodes_of_
 
 
 @pytest.mark.costly_after(1)
-@pytest.mark.parametrize("words", ["--time-limit 30", "--nemesis kill", "--nemesis default,kill", "--schedule default", "etcd", "old.toml"])
+@pytest.mark.parametrize(
+    "words", ["--time-limit 30", "--nemesis kill", "--nemesis default,kill", "--schedule default", "etcd --nemesis none", "old.toml"]
+)
 def test_other_runs_keep_their_duration(project, words, tmp_path):
     (tmp_path / "old.toml").write_text('target = "etcd"\nnemesis = ["default"]')
     made = run(project, f"{words} --compose shop")
     assert (made.time_limit_s, made.is_single_round) == (30, False)
-    assert bool(made.lines) is (words != "etcd")
+    assert bool(made.lines) is ("none" not in words)
 
 
 @pytest.mark.costly

@@ -38,7 +38,8 @@ def register_file_secrets(model: Model, source: CopySource) -> None:
 def _list_folders(model: Model) -> Iterator[str]:
     """Yield the paths that the services mount, and those from which their images are built."""
     for service in model["services"].values():
-        yield from (unescape_dollars(mount["source"]) for mount in service.get("volumes", ()) if mount["type"] == "bind")
+        binds = [mount for mount in service.get("volumes", ()) if mount["type"] == "bind"]
+        yield from (unescape_dollars(mount["source"]) for mount in binds if mount.get("source"))  # a blank one is refused later
         if context := (service.get("build") or {}).get("context"):
             yield unescape_dollars(context)
 

@@ -1,7 +1,5 @@
 """A stack file is told from a Compose file, and its copy gets what Swarm would give it."""
 
-import json
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -9,26 +7,14 @@ import pytest
 from splitbrain.harness.clusters.docker.copies.hosts.reading import choose_reading
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.isolation.original import survey_original
-from splitbrain.harness.clusters.docker.copies.project.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.engine.labels import CONFIG_FILES, ONEOFF, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.records.hosts import Update
 from splitbrain.harness.core.records.restarts import read_restart_policy
+from tests.harness.clusters.docker.copies.hosts.translated_stacks import SOURCE, make_model, translate
 
 DB = {"image": "redis", "volumes": ["data:/data:rw"]}
-SOURCE = CopySource(("/shop/compose.yaml",))
-
-
-def make_model(services, **sections):
-    model = json.loads(json.dumps({"name": "shop", "services": services, "volumes": {"data": {}}, **sections}))
-    normalize_model(model, Path("/shop"))
-    return model
-
-
-def translate(services, hosts=0, read_as="stack", **sections):
-    model = make_model(services, **sections)
-    return model, choose_reading(model, CopySource(SOURCE.files, read_as=read_as, hosts=hosts), lambda: False).adapt(model)
 
 
 def constrain(*constraints, **deploy):

@@ -12,7 +12,7 @@ from splitbrain.harness.clusters.docker.copies.hosts.task_files import make_up_v
 from splitbrain.harness.clusters.docker.copies.isolation.isolation import isolate_model
 from splitbrain.harness.clusters.docker.engine.helper import HelperResult
 from splitbrain.harness.core.errors import SetupError, UsageError
-from tests.harness.clusters.docker.copies.hosts.test_stacks import SOURCE, translate
+from tests.harness.clusters.docker.copies.hosts.translated_stacks import SOURCE, translate
 
 VOLUME = "/var/lib/docker/volumes/v/_data"
 
