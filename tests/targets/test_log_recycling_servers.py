@@ -2,19 +2,17 @@
 
 import asyncio
 import contextlib
-import os
 import signal
-import subprocess
 
-import psycopg
 import pytest
 
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.targets.postgres.streaming import is_primary_or_streaming
 from testkit.programs import require_program
-from testkit.servers import NOBODY, PASSWORD, find_free_port, make_folder, run_postgres, serve
+from testkit.servers import NOBODY, PASSWORD, find_free_port, run_postgres, serve
 from testkit.url_servers import wait_until
+from tests.targets.postgres_primaries import ask, copy_primary, format_url
 from tests.targets.store_servers import open_target, start_redis, start_redis_replica
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -31,16 +29,6 @@ def recycle(url):
     return asyncio.run(target.recycle_log(access))
 
 
-def format_url(port, user="postgres"):
-    return f"postgresql://{user}:{PASSWORD}@127.0.0.1:{port}/postgres?sslmode=disable"
-
-
-def ask(port, statement):
-    with psycopg.connect(format_url(port), autocommit=True) as connection:
-        cursor = connection.execute(statement)
-        return cursor.fetchall() if cursor.description else []
-
-
 def list_segments(port):
     return {name for (name,) in ask(port, "select name from pg_ls_waldir()")}
 
@@ -49,16 +37,6 @@ def recycle_wal(port):
     """Return the outcome, and whether the segment that was being written is still there."""
     ((segment,),) = ask(port, "select pg_walfile_name(pg_current_wal_insert_lsn())")
     return recycle(format_url(port)), segment in list_segments(port)
-
-
-@contextlib.contextmanager
-def copy_primary(port):
-    """Yield a folder with a base backup."""
-    with make_folder() as folder:
-        program = os.path.join(os.path.dirname(require_program("postgres")), "pg_basebackup")
-        command = [program, "-d", format_url(port), "-D", "data", "-R", "-c", "fast", "--no-sync"]
-        subprocess.run(command, cwd=folder, check=True, capture_output=True, **NOBODY)
-        yield folder
 
 
 @contextlib.contextmanager

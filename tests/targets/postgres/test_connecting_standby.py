@@ -11,8 +11,8 @@ from splitbrain.targets.postgres import streaming
 from testkit.programs import require_program
 from testkit.servers import NOBODY, PASSWORD, find_free_port, run_postgres, serve
 from testkit.url_servers import wait_until
+from tests.targets.postgres_primaries import ask, copy_primary, format_url
 from tests.targets.store_servers import open_target, survey
-from tests.targets.test_log_recycling_servers import ask, copy_primary, format_url
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
