@@ -3,12 +3,14 @@
 import asyncio
 import contextlib
 import json
+import tomllib
 from copy import deepcopy
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+import pytest
 import tomli_w
 
 from splitbrain import Consequence, Container, Node, Outcome, Survey, View
@@ -18,6 +20,7 @@ from splitbrain.harness.cli.diagnostics import system_lines
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.core.decisions.hazards import assess_survey
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.faults import FaultsRequested, Mechanism
 from splitbrain.harness.core.nemesis import fault_gate
@@ -248,7 +251,9 @@ def replay_plan(project, folder):
 
 def replay_copied_schedule(project, folder):
     (folder / "schedule.toml").rename("copy.toml")
-    project.run(schedule="copy.toml")
+    # If the run has injected nothing, its schedule is refused, since it would pass without any fault.
+    with contextlib.nullcontext() if tomllib.loads(Path("copy.toml").read_text()).get("line") else pytest.raises(UsageError):
+        project.run(schedule="copy.toml")
 
 
 def replay_earlier_release(project, folder):
