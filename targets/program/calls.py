@@ -201,5 +201,7 @@ READ_BACKS: Mapping[str, list[Call]] = {
     "PriorityQueue": [Call("take_largest", ["{name}"], 5)],
     "Counter": [Call("value", ["{name}"], 2)],
     "Increments": [Call("current", ["{name}"], 1)],
-    "Orders": CALLS["Orders"][-1:],
+    "Orders": [  # an offer that does not exist is null
+        Call("orders", [["{name}"]], Expectation("the offer's orders", lambda answer, context: answer.get(context.name) is not None))
+    ],
 }
