@@ -78,7 +78,6 @@ class CopySettings(NamedTuple):
     store            where the logs of a failed start go
     required         patterns for the services that must not be left out, apart from the data services
     adapt            changes the resolved project, before it is made private
-    workers          the services that are known to neither finish nor open a port
     stored_settings  what to look for in the original's data folders
     moves_subnets    it runs beside another copy, and `subnet_ties.py` has found that it can do without its fixed subnets
     """
@@ -92,7 +91,6 @@ class CopySettings(NamedTuple):
     store: Path | None = None
     required: Sequence[str] = ALL_SERVICES
     adapt: Callable[[Model], None] = lambda model: None
-    workers: Sequence[str] = ()
     stored_settings: Sequence[StoredSettings] = ()
     moves_subnets: bool = False
 
@@ -141,7 +139,6 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:
             say(f"note: {note}")
-        _workers[source].update(settings.workers)
         readiness = ReadinessWait(
             engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services, followers=followers
         )
